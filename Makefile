@@ -26,7 +26,7 @@ check: lint ## The quick loop: lint, decisions, commands, and one cluster that l
 	$(BIN)/python -m pytest --numprocesses 2 -m quick tests/unit tests/cli
 
 test: $(STAMP) ## Every behaviour that this machine can test, two at a time; repeated tests run 3 times
-	$(BIN)/python -m pytest --numprocesses 2 --durations 20 --ignore $(THREE_HOSTS)
+	$(BIN)/python -m pytest --numprocesses 2 --instafail --durations 20 --ignore $(THREE_HOSTS)
 	$(BIN)/python -m pytest --durations 5 $(THREE_HOSTS)
 
 matrix: $(STAMP) ## The same, each behaviour on both runtimes and on the oldest and the newest PostgreSQL

@@ -10,6 +10,7 @@ for name in (
     "limit",
     "drill",
     "switchover",
+    "pooler",
     "compose",
     "faults",
     "failover",

@@ -9,6 +9,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +23,7 @@ from haop.rights import RunAs
 
 _LOG = logging.getLogger(__name__)
 _CLEANUP_SECONDS = 5.0  # for a program that haop interrupts
+_STARTERS: list[ThreadPoolExecutor] = []  # see `keep_priority`
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +138,7 @@ def _started(
     with ExitStack() as stack:
         with defer_signals():  # an interrupt before the program is registered would leave it running
             try:
-                child = subprocess.Popen(
+                child = _start(
                     argv, stdout=subprocess.PIPE, encoding="utf-8", errors="replace", env=_environment(environment),
                     cwd=cwd, start_new_session=True, **{"stdin": subprocess.DEVNULL, **options},
                 )  # fmt: skip
@@ -175,7 +177,7 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
         exec >/dev/null; cat; kill 0"""
     ended = f"ended {uuid4()}"
     lines: deque[str] = deque(maxlen=3)
-    with subprocess.Popen(
+    with _start(
         ("sh", "-c", script, "sh", ended, *argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
         env=_environment(environment), encoding="utf-8", errors="replace", start_new_session=True,
     ) as child:  # fmt: skip
@@ -201,7 +203,7 @@ def hand_over(argv: Sequence[str], *, environment: Mapping[str, str]) -> int:
     """
     before = signal.signal(signal.SIGINT, _ignore)  # a handler, unlike SIG_IGN, is not inherited
     try:
-        with subprocess.Popen(argv, env=dict(environment)) as child:
+        with _start(argv, env=dict(environment)) as child:
             try:
                 return child.wait()
             except BaseException:  # haop itself has to end
@@ -232,7 +234,7 @@ def spawn(
     terminal does not reach it.
     """
     with log.open("ab") if isinstance(log, Path) else nullcontext(log) as output:
-        child = subprocess.Popen(
+        child = _start(
             argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_environment(environment), cwd=cwd,
             start_new_session=True, **_identity(run_as),
         )  # fmt: skip
@@ -242,12 +244,33 @@ def spawn(
     return child.pid
 
 
+def keep_priority() -> None:
+    """From now on programs get the priority that this thread has now, whatever it has later.
+
+    A program inherits it from the thread that starts it. SCHED_RESET_ON_FORK would reset new threads, too.
+    """
+    starter = ThreadPoolExecutor(1, "starter")
+    starter.submit(int).result()  # its thread begins with the first task
+    _STARTERS.append(starter)
+
+
+def _start(argv: Sequence[str], **options: Any) -> "subprocess.Popen[str]":
+    start = partial(subprocess.Popen, argv, **options)
+    return _STARTERS[0].submit(start).result() if _STARTERS else start()
+
+
 def reap(pid: int) -> None:
     """Collect the exit status of a child process that has ended, so that it does not stay a zombie."""
     try:
         os.waitpid(pid, os.WNOHANG)
     except ChildProcessError:
         return
+
+
+def proxies() -> dict[str, str]:
+    """The variables that lead a program to the internet where only a proxy does."""
+    names = ("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
+    return {name: os.environ[name] for upper in names for name in (upper, upper.lower()) if name in os.environ}
 
 
 def _environment(extra: Mapping[str, str] | None) -> dict[str, str]:

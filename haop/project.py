@@ -1,7 +1,6 @@
 """The project folder: finds it, reads `haop.toml` and `.env`, writes the audit trail. Writes only below `.haop/`."""
 
 import getpass
-import hmac
 import os
 import shlex
 import stat
@@ -16,6 +15,7 @@ from typing import Any, Self
 
 from haop import rights, trail
 from haop.errors import BadConfiguration, Refused
+from haop.model.derived import derived_password
 from haop.model.spec import ClusterSpec
 from haop.model.table import SpecError, nearest
 from haop.sidecars.registry import KINDS
@@ -44,7 +44,7 @@ class Secrets:
     @property
     def reader_password(self) -> str:
         """The password of haop_reader, which only haop uses. Derived from the superuser's, so it is not stored."""
-        return hmac.digest(self.postgres_password.encode(), b"haop_reader", "sha256").hex()
+        return derived_password(self.postgres_password, "haop_reader")
 
     @classmethod
     def from_environment(
@@ -225,7 +225,7 @@ def _written(root: Path) -> Iterator[Path]:
     """The existing files and folders that haop itself writes."""
     yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, STATE))
     for top, folders, files in chain(os.walk(root / STACK), os.walk(root / STATE)):
-        if Path(top) == root / STATE / "local":
+        if Path(top) in {root / STATE / "local", root / STATE / "metrics"}:  # there the guard listens on a socket
             folders.clear()
             continue
         yield from (Path(top, name) for name in (*folders, *files))

@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import sys
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -35,7 +36,8 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         places: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *(t for s in spec.sidecars.values() for t in s.templates)]
+    beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
+    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
@@ -47,6 +49,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "parameters": spec.parameters,
         "summarises": "backup" in spec.sidecars and spec.postgres >= 17,
         "container": spec.in_containers,
+        "linux": spec.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
         "adopted": list(spec.adopted),

@@ -1,5 +1,6 @@
 """Folders that are shipped with haop: templates, the demo application."""
 
+import hashlib
 from pathlib import Path
 
 
@@ -7,3 +8,9 @@ def shipped(folder: str) -> Path:
     """A folder of the installed package, or of the checkout that an editable installation points to."""
     inside = Path(__file__).parent / folder
     return inside if inside.is_dir() else Path(__file__).parent.parent / folder
+
+
+def built(name: str, *files: Path, base: str = "") -> str:
+    """The name of an image that haop builds: another one for other files or another base, so that it is built anew."""
+    text = "".join(file.read_text(encoding="utf-8") for file in files) + base
+    return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:12]}"

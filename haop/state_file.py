@@ -64,6 +64,9 @@ def reserve(path: Path, *, mode: int = 0o644) -> None:
     if temporary.exists() and temporary.stat().st_size >= _RESERVED_BYTES:
         return
     with os.fdopen(_opened(temporary, mode), "wb") as file:
+        with suppress(AttributeError, OSError):  # not on macOS, and not on every file system
+            os.posix_fallocate(file.fileno(), 0, _RESERVED_BYTES)  # does not wait for the disk
+            return
         file.write(bytes(_RESERVED_BYTES))
         file.flush()
         os.fsync(file.fileno())  # some file systems allocate blocks only now

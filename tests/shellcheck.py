@@ -10,6 +10,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.operations.render import refresh
 from haop.project import Project
+from haop.sidecars.pooler import Pooler
 from haop.sidecars.redis import Redis
 
 ROOT = Path(__file__).parent.parent
@@ -23,7 +24,8 @@ def rendered(folder: Path) -> list[str]:
             first = NodeSpec("db1", 5432, "old" if runtime == "compose" else None)
             spec = ClusterSpec(
                 name="shop", postgres=major, runtime=runtime, nodes=(first, NodeSpec("db2", 5433)),
-                durability=Durability.SYNC, parameters={}, sidecars={"redis": Redis()} if runtime == "compose" else {},
+                durability=Durability.SYNC, parameters={},
+                sidecars={"pooler": Pooler(), **({"redis": Redis()} if runtime == "compose" else {})},
             )  # fmt: skip
             project = initialise(folder / f"{runtime}-{major}", Wishes(runtime="compose", postgres=major)).project
             refresh(Cluster.of(Project(project.root, spec)))

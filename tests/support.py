@@ -156,6 +156,7 @@ def make_project(
     text = text.replace(f"\n{section}", f"{lines}\n{section}")
     for section, wanted in (("guard", guard), ("redis", redis)):
         text = re.sub(rf"(?ms)^(\[{section}\].*?enabled = )(true|false)", rf"\g<1>{str(wanted).lower()}", text, count=1)
+    text = re.sub(r"^metrics = \d+", "# metrics = 0", text, flags=re.MULTILINE)  # two guards may have chosen one port
     if not salvage:
         text = text.replace("# salvage = true ", "salvage = false ")
     config.write_text(re.sub(r"^port = \d+ +# published.*", f"port = {first + nodes}", text, flags=re.MULTILINE))
@@ -179,18 +180,19 @@ def awkward_passwords(root: Path) -> None:
 
 
 class Stopping(Unseen):
-    """Stops a standby while `up` is at work, as a command that was killed just before may have asked for."""
+    """Stops a node while `up` is at work, as a command that was killed just before may have asked for."""
 
-    def __init__(self, cluster: Cluster, step: str) -> None:
-        """At the beginning of a step."""
+    def __init__(self, cluster: Cluster, step: str, node: str | None = None) -> None:
+        """At the beginning of a step; a standby if no node is named."""
         self._cluster = cluster
         self._step = step
+        self._node = node
         self.stopped = ""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
         """The first time only."""
         if self._step in title and not self.stopped:
-            self.stopped = standby_of(self._cluster)
+            self.stopped = self._node or standby_of(self._cluster)
             self._cluster.runtime.stop(self.stopped)
         return super().step(title)
 
@@ -326,7 +328,7 @@ def sql(cluster: Cluster, node: str, statement: str, *, database: str = "postgre
     login = Login(user=admin.user, password=admin.password, database=database, ca=admin.ca)
     with connected(cluster.runtime.endpoint(node), login, answer_seconds=30) as connection:
         cursor = connection.execute(statement.encode())
-        return cursor.fetchall() if cursor.description else []
+        return cursor.fetchall() if cursor.description is not None else []  # a row may have no columns
 
 
 def connect(cluster: Cluster, node: str, login: Login) -> "psycopg.Connection[tuple[object, ...]]":

@@ -15,6 +15,7 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 
 import docker
+import metrics
 import requests
 
 FILES = Path("/etc/haop")
@@ -32,6 +33,7 @@ class Watcher:
         self.key = b64encode(settings["key"].encode()).decode()
         self.docker = docker.from_env()
         self.session = requests.Session()
+        self.session.trust_env = False  # Docker hands proxies on to containers
         self.session.cert = (str(FILES / "node.crt"), str(FILES / "node.key"))
         self.session.verify = str(FILES / "ca.crt")
 
@@ -60,6 +62,11 @@ class Watcher:
         if self.ask("txn", {"compare": [same], "success": [delete]}).get("succeeded"):
             LOG.warning("the container of the leader %s has ended: its key is deleted", name)
 
+    def run_in(self, service, *command, user=""):
+        """What a command prints in the container of a service."""
+        labels = {"label": [self.project, f"{SERVICE}={service}"]}
+        return self.docker.containers.list(filters=labels)[0].exec_run(command, user=user, stderr=False).output.decode()
+
     def ask(self, what, document):
         """Ask the first member of etcd that answers."""
         for url in self.etcd:
@@ -77,9 +84,12 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # the first process of a container ignores it otherwise
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
+    settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
+    if "metrics" in settings:
+        metrics.begin(lambda: Watcher(settings), settings["metrics"])
     while True:
         try:
-            Watcher(json.loads((FILES / "watch.json").read_text(encoding="utf-8"))).run()
+            Watcher(settings).run()
         except (docker.errors.DockerException, requests.RequestException, OSError, ValueError) as error:
             LOG.warning("%s", error)
         time.sleep(1)

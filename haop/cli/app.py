@@ -1,5 +1,7 @@
 """The application: global options, and the one place where errors become exit codes."""
 
+import atexit
+import gc
 import sys
 from pathlib import Path
 from typing import Annotated, Any
@@ -20,8 +22,10 @@ from haop.cli import (
     export,
     guard,
     history,
+    metrics,
     move,
     moving,
+    notify,
     rebuild,
     restore,
     salvage,
@@ -101,17 +105,21 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, check, doctor, move, moving, rebuild, history, connect, restore, demo):
+for group in (setup, adopt, cluster, check, doctor, metrics, move, moving, rebuild, history, connect, restore, demo):
     group.register(app)
 app.add_typer(backup.app, name="backup")
 app.add_typer(drill.app, name="drill")
 app.add_typer(export.app, name="export")
 app.add_typer(guard.app, name="guard")
+app.add_typer(notify.app, name="notify")
 app.add_typer(salvage.app, name="salvage")
 
 
 def main() -> None:
     """The entry point of the command `haop`."""
+    # Modules are no garbage: looking through them while they are imported, and at the end, is a fifth of a command.
+    gc.set_threshold(50_000)
+    atexit.register(gc.freeze)
     terminal.escape_unencodable()
     terminal.handle_signals()
     terminal.clear_libpq_environment()

@@ -79,10 +79,12 @@ def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool)
     """Print the status of a cluster that was started, and how an application connects."""
     from haop.cli.console import OUT
     from haop.operations import dsn
+    from haop.sidecars.pooler import poolers
 
     show(cluster, assessment, as_json=as_json)
     if not as_json:
-        target = dsn.target(cluster, read=False, network=False, show_password=False)
+        address = dsn.through_pooler if poolers(cluster.project.spec.sidecars) else dsn.target
+        target = address(cluster, read=False, network=False, show_password=False)
         OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
         OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
 
@@ -187,7 +189,10 @@ def down(
 def status(
     ctx: typer.Context,
     as_json: JsonOption = False,
-    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every second, until Ctrl-C.")] = False,
+    watch: Annotated[
+        bool,
+        typer.Option("--watch", "-w", help="Keep it on the screen, with the last minute of writes and lag; q quits."),
+    ] = False,
     strict: Annotated[
         bool, typer.Option("--strict", help="Exit code 3 also for notes with something to do, as an overdue drill.")
     ] = False,
@@ -212,21 +217,16 @@ def status(
       haop status --watch
       haop status --json | jq .primary
     """
-    from haop.cli import console, tables
     from haop.operations.status import observe
 
     if watch and as_json:
         raise Refused("--watch and --json cannot be combined", hint="omit one of them")
     cluster = open_cluster(ctx)
     if watch:
-        from time import sleep
+        from haop.cli.watching import watch as keep_watching
 
-        from rich.live import Live
-
-        with Live(console=console.OUT, auto_refresh=False) as live:
-            while True:
-                live.update(tables.status(cluster.project.spec, observe(cluster)), refresh=True)
-                sleep(1)
+        keep_watching(cluster)
+        return
     show(cluster, observe(cluster), as_json=as_json, strict=strict)
 
 

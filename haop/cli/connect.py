@@ -113,10 +113,11 @@ def dsn(
     read: Annotated[bool, typer.Option("--read", help="For reading: prefer a standby.")] = False,
     origin: Annotated[
         Literal["host", "network"],
-        typer.Option(
-            "--from", help="Where clients run. host: this machine; network: a container in the stack's network."
-        ),
+        typer.Option("--from", help="Where clients run. host: this machine; network: the stack's own network."),
     ] = "host",
+    route: Annotated[
+        Literal["direct", "pooler"], typer.Option(help="pooler: through PgBouncer, see [pooler] in haop.toml.")
+    ] = "direct",
     show_password: Annotated[bool, typer.Option("--show-password", help="Include the password.")] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -138,7 +139,9 @@ def dsn(
     from haop.cli.console import ERR, print_json
     from haop.operations import dsn as operation
 
-    target = operation.target(open_cluster(ctx), read=read, network=origin == "network", show_password=show_password)
+    cluster, network = open_cluster(ctx), origin == "network"
+    address = operation.through_pooler if route == "pooler" else operation.target
+    target = address(cluster, read=read, network=network, show_password=show_password)
     text = operation.FORMATS[form](target)
     if as_json:
         print_json({

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from haop.cli import drill_past, drill_run, healing
+from haop.cli import drill_alert, drill_past, drill_run, healing
 from haop.cli.drill_options import RunOptions, runs_drills
 from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 
@@ -180,3 +180,4 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
 
 
 drill_past.register(app)
+drill_alert.register(app)

@@ -1,5 +1,6 @@
 """guard: automatic failover on one machine."""
 
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -64,6 +65,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
         print_json({
             "schema": "haop.guard/1", "enabled": project.spec.guard.enabled, "pid": guard.pid if guard else None,
             "since": guard.since if guard else None, "stalled": stalled, "waits": idle_reason, "sees": state,
+            "priority": asdict(guard.priority) if guard else None,
             "last": [
                 {"at": e.at.isoformat(), "action": e.action, "outcome": e.outcome, "detail": e.detail} for e in events
             ],
@@ -72,6 +74,8 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     else:
         running = f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING
         OUT.print(running, soft_wrap=True)
+        if guard:
+            OUT.print(one_line(f"priority: {guard.priority}"), soft_wrap=True)
         if stalled:
             OUT.print(f"stalled: {stalled}; start a new guard: haop up", soft_wrap=True)
         if idle_reason:

@@ -3,6 +3,7 @@
 It imports neither typer nor the other commands, which would take memory for as long as the guard runs.
 """
 
+import gc
 import logging
 import signal
 import sys
@@ -15,6 +16,7 @@ from haop.control import guarding
 from haop.errors import HaopError, Refused
 from haop.guard.guard import Guard
 from haop.operations.cluster import Cluster
+from haop.runtimes import priority
 
 
 def watch(cluster: Cluster) -> None:
@@ -28,11 +30,12 @@ def watch(cluster: Cluster) -> None:
     logging.basicConfig(format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     logging.getLogger("haop.guard").setLevel(logging.INFO)
     stop = threading.Event()
-    with guarding.hold_lock(cluster.project) as post:
+    with priority.raised() as (got, lateness), guarding.hold_lock(cluster.project, got) as post:
+        gc.freeze()  # no collection in the middle of a failover has to look at all modules
         signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         handlers = [signal.signal(number, lambda *_: stop.set()) for number in signals]
         try:
-            Guard(cluster, post).run(stop)
+            Guard(cluster, post, lateness.seconds).run(stop)
         finally:
             for number, handler in zip(signals, handlers, strict=True):
                 signal.signal(number, handler)

@@ -31,6 +31,9 @@ def register(app: typer.Typer) -> None:
 def switchover(
     ctx: typer.Context,
     to: ToOption = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="With a pooler: end transactions that outlast its pause_timeout.")
+    ] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -38,8 +41,8 @@ def switchover(
     """Move the primary role to a standby, without data loss.
 
     The standby catches up, then the primary shuts down cleanly and becomes a standby. Clients are disconnected, and
-    writes fail for about as long as the shutdown takes. If the standby cannot take over, the old primary is started as
-    primary again.
+    writes fail for about as long as the shutdown takes; those of a pooler only wait. If the standby cannot take over,
+    the old primary is started as primary again.
 
     \b
     Exit codes: 0 done, 1 failed (the old primary is primary again), 2 refused, 4 the cluster is not healthy enough.
@@ -59,7 +62,7 @@ def switchover(
     waiting: tuple[str, ...] = ()
     if not dry_run:
         confirm(f"{summary[0].upper()}{summary[1:]}?", assume=yes)
-        waiting = operation.execute(cluster, plan, Steps(), lambda *_: None)
+        waiting = operation.execute(cluster, plan, Steps(), lambda *_: None, force=force)
     if as_json:
         print_json({
             "schema": "haop.switchover/1", "done": not dry_run, "old_primary": plan.old, "new_primary": plan.new,

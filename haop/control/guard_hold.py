@@ -157,6 +157,12 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
     return None if over else found
 
 
+def down_since(project: Project) -> datetime | None:
+    """When all nodes were to be stopped, if no `haop up` in this folder has succeeded since."""
+    pause = paused(project)
+    return datetime.fromisoformat(pause.at) if pause and pause.why == DOWN else None
+
+
 def _acting_file(project: Project) -> Path:
     return _file(project.root, "acting")
 

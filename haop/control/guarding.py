@@ -7,7 +7,7 @@ import signal
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -17,9 +17,10 @@ from haop import state_file
 from haop.clock import moment
 from haop.control import kernel_lock
 from haop.errors import HaopError, Refused
-from haop.process import spawn
+from haop.process import proxies, spawn
 from haop.project import CONFIG, ENV, Project
 from haop.runtimes import processes
+from haop.runtimes.priority import Priority
 from haop.waiting import wait_until
 
 # What an idle guard reports. It does so every five seconds; an act may take much longer.
@@ -27,6 +28,7 @@ WATCHES = "watches"
 STALLED_SECONDS = 20.0
 _START_SECONDS, _END_SECONDS = 30.0, 60.0
 _LOG_LIMIT = 2**20
+_ORDINARY = Priority()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,6 +41,7 @@ class GuardProcess:
     runs_with: str  # a digest of haop, haop.toml and .env
     boot: str = ""  # the boot that `began` is counted from
     began: float = 0.0
+    priority: Priority = _ORDINARY
 
 
 class GuardLock:
@@ -74,7 +77,7 @@ class GuardLock:
 
 
 @contextmanager
-def hold_lock(project: Project) -> Iterator[GuardLock]:
+def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[GuardLock]:
     """This process is the guard while the context is open.
 
     Raises:
@@ -83,7 +86,7 @@ def hold_lock(project: Project) -> Iterator[GuardLock]:
     now = moment()
     record = {
         "since": now.wall.isoformat(timespec="seconds"), "runs_with": _digest(project),
-        "boot": now.boot, "began": now.seconds,
+        "boot": now.boot, "began": now.seconds, "priority": asdict(priority),
     }  # fmt: skip
     lock = GuardLock(project, record)
     if not lock.acquire():
@@ -107,6 +110,7 @@ def running_guard(project: Project) -> GuardProcess | None:
     return GuardProcess(
         pid=record["pid"], process=record.get("process"), since=str(record["since"]),
         runs_with=str(record.get("runs_with")), boot=str(record.get("boot")), began=float(record.get("began") or 0.0),
+        priority=Priority.parse(record.get("priority")),
     )  # fmt: skip
 
 
@@ -169,7 +173,7 @@ def ensure(project: Project) -> GuardProcess | None:
         path.replace(path.with_suffix(".1"))
     path.touch(mode=0o600)
     before = path.stat().st_size
-    pid = spawn(argv(project), log=path, cwd=Path("/"))
+    pid = spawn(argv(project), log=path, environment=proxies(), cwd=Path("/"))
     identity = processes.identity(pid)
 
     def started() -> GuardProcess | None:

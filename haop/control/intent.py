@@ -12,6 +12,7 @@ from haop.project import Project
 
 _RECORD = "open.json"
 _UNKNOWN = "unknown"
+ALERT = "drill alert"  # how the action of such a drill begins
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,8 +29,9 @@ class Intent:
         """What was begun, in a phrase."""
         if self.node == _UNKNOWN:
             return self.action
+        done_to = "" if self.action.startswith(ALERT) else f" of {self.node}"  # that drill may break another one
         when = self.at.replace("T", " ").partition(".")[0]
-        return f"{self.action} of {self.node}, started at {when}" + (" UTC" if when != self.at else "")
+        return f"{self.action}{done_to}, started at {when}" + (" UTC" if when != self.at else "")
 
     @property
     def remedy(self) -> str:

@@ -9,7 +9,7 @@ from django.db import connections
 from django.db.utils import Error as DatabaseProblem
 
 from haop.django.config import DEFAULT, ENGINE, MISSING, REPLICA
-from haop.django.routes import PREFER_STANDBY, READ_WRITE
+from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
 
 MIDDLEWARE = "haop.django.HealthCheckMiddleware"
 
@@ -51,7 +51,9 @@ def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
         return []
     problems: list[CheckMessage] = []
     options = database.get("OPTIONS", {})
-    if (asked := options.get("target_session_attrs")) != wants:
+    if (asked := options.get("target_session_attrs")) == ANY and "," not in str(database.get("HOST", "")):
+        return _check_pooled(alias, database)
+    if asked != wants:
         problems.append(Error(f"DATABASES['{alias}'] has target_session_attrs {asked!r} instead of {wants!r}.",
                               hint="Remove it from OPTIONS and from the URL: haop.django.databases() sets it.",
                               id="haop.E003"))  # fmt: skip
@@ -68,6 +70,18 @@ def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
         problems.append(Warning("ATOMIC_REQUESTS begins a transaction on the primary for each page: without a primary, "
                                 "no page can be read.", hint="Set it to False, and use atomic() in views that write.",
                                 id="haop.W004"))  # fmt: skip
+    return problems
+
+
+def _check_pooled(alias: str, database: Any) -> list[CheckMessage]:
+    """Through PgBouncer each transaction may have another session."""
+    problems: list[CheckMessage] = []
+    if not database.get("DISABLE_SERVER_SIDE_CURSORS"):
+        problems.append(Error(f"DATABASES['{alias}'] uses a pooler, where QuerySet.iterator() loses its cursor.",
+                              hint="Set DISABLE_SERVER_SIDE_CURSORS = True.", id="haop.E005"))  # fmt: skip
+    if database.get("OPTIONS", {}).get("pool"):
+        problems.append(Warning(f"DATABASES['{alias}'] has two pools: PgBouncer, and that of Django.",
+                                hint="Remove pool=True.", id="haop.W008"))  # fmt: skip
     return problems
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from haop.django.routes import PREFER_STANDBY, READ_WRITE
+from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
 from haop.model import proof
 from haop.model.spec import ClusterSpec
 from haop.model.table import SpecError
@@ -85,9 +85,9 @@ def _parameters(name: str, url: str) -> dict[str, Any]:
 def _alias(
     parameters: Mapping[str, Any], wants: str, pool: Mapping[str, Any] | None, settings: Mapping[str, Any]
 ) -> dict[str, Any]:
-    options = {**_OPTIONS, **parameters, "target_session_attrs": wants}
-    if parameters.get("target_session_attrs") == "any":
-        options["target_session_attrs"] = "any"  # the URL asks for one server, whatever its role
+    options, own = {**_OPTIONS, **parameters, "target_session_attrs": wants}, dict[str, Any]()
+    if parameters.get("target_session_attrs") == ANY:  # the URL asks for one server, whatever its role: a pooler
+        options["target_session_attrs"], own["DISABLE_SERVER_SIDE_CURSORS"] = ANY, True
     alias: dict[str, Any] = {
         "ENGINE": ENGINE,
         "NAME": options.pop("dbname", ""),
@@ -96,6 +96,7 @@ def _alias(
         "HOST": options.pop("host", ""),
         "PORT": str(options.pop("port", "")),
         "CONN_MAX_AGE": 60 if pool is None else 0,
+        **own,
         **settings,
         "OPTIONS": {**options, **settings.get("OPTIONS", {})},
     }

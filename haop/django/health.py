@@ -16,6 +16,7 @@ class Server:
     host: str  # with its port
     role: str = UNKNOWN
     name: str | None = None
+    started_at: str | None = None  # to the microsecond: no two servers have the same
     timeline: int | None = None
     position: int | None = None  # in the WAL, bytes: inserted by a primary, replayed by a standby
     lag_bytes: int | None = None
@@ -36,7 +37,8 @@ class Health:
     @property
     def writes(self) -> bool:
         """Whether exactly one primary answers: with two, it is not known which one is right."""
-        return [server.role for server in self.servers].count(PRIMARY) == 1
+        # A pooler and the server behind it are one.
+        return len({server.started_at or server.host for server in self.servers if server.role == PRIMARY}) == 1
 
     @property
     def standby(self) -> bool:
@@ -72,10 +74,10 @@ class Health:
     def with_lag(self) -> tuple[Server, ...]:
         """The servers; each standby with the bytes of WAL that it has not replayed yet."""
         primary = [server.position for server in self.servers if server.role == PRIMARY and server.position is not None]
-        if len(primary) != 1:
+        if not (primary and self.writes):
             return self.servers
         return tuple(
-            replace(server, lag_bytes=max(0, primary[0] - server.position))
+            replace(server, lag_bytes=max(0, max(primary) - server.position))
             if server.role == STANDBY and server.position is not None else server
             for server in self.servers
         )  # fmt: skip

@@ -34,6 +34,7 @@ _DJANGO_PARAMETERS = {"context", "cursor_factory", "prepare_threshold"}
 # the WAL receiver (NULL without pg_read_all_stats), because the control file lags behind a promotion.
 _STATE = """
 SELECT pg_is_in_recovery() AS standby, current_setting('cluster_name') AS name,
+       pg_postmaster_start_time()::text AS started_at,
        CASE WHEN pg_is_in_recovery() THEN (SELECT received_tli FROM pg_stat_wal_receiver)
             ELSE ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int END AS timeline,
        (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END

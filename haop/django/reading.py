@@ -11,7 +11,7 @@ from django.db.utils import Error
 from haop.django import conf
 from haop.django.config import DEFAULT, REPLICA
 from haop.django.outages import ConnectionDenied, RouteDown, sqlstate
-from haop.django.routes import READ_WRITE, Route
+from haop.django.routes import ANY, Route
 from haop.django.scope import asks_replica, scope
 
 M = TypeVar("M", bound=Model)
@@ -83,7 +83,8 @@ def may_use_replica() -> bool:
 
 def _is_the_only_standby(primary: Route, replica: Route) -> bool:
     """Whether there is no other standby: the next connection could use one that lacks the writes."""
-    return len({*replica.hosts}) - bool({*replica.hosts} & {*primary.hosts}) <= 1
+    has_primary = primary.wants == ANY or not {*replica.hosts}.isdisjoint(primary.hosts)  # a pooler hides its host
+    return len({*replica.hosts}) - has_primary <= 1
 
 
 def written_position() -> str | None:
@@ -96,8 +97,8 @@ def written_position() -> str | None:
     """
     client = scope()
     if client.position_unknown:
-        primary: Any = connections[DEFAULT]
-        if primary.route.wants != READ_WRITE:  # a single server, without standbys
+        primary, replica = (cast("Any", connections[alias]) for alias in (DEFAULT, REPLICA))
+        if primary.route.wants == ANY and replica.route is primary.route:  # a single server, without standbys
             return None
         with primary.cursor() as cursor:
             primary.next_is_read = True

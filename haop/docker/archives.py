@@ -9,7 +9,7 @@ from typing import IO, cast
 
 from urllib3.exceptions import HTTPError
 
-from haop.docker.containers import Containers
+from haop.docker.contents import Contents
 from haop.docker.engine import translated
 from haop.docker.host_volume import OutOfReachError
 from haop.errors import HaopError
@@ -17,7 +17,7 @@ from haop.errors import HaopError
 _CHUNK = 2**17
 
 
-def pieces(containers: Containers, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+def pieces(containers: Contents, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
     """The bytes of a file from an offset on; nothing if the file does not exist. Docker sends only what is read."""
     if volume := containers.host_volume(service, path):
         with suppress(OutOfReachError):
@@ -35,7 +35,7 @@ def pieces(containers: Containers, service: str, path: PurePosixPath, offset: in
                 yield piece
 
 
-def copy(containers: Containers, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
+def copy(containers: Contents, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
     """Copy files into a folder of another container; creates the folder, and skips files that do not exist.
 
     The files keep their owner. They are streamed from one request to the other, so no file is fully in memory.
@@ -53,7 +53,7 @@ def copy(containers: Containers, service: str, paths: Sequence[PurePosixPath], t
 
 
 def _packed(
-    containers: Containers, service: str, paths: Sequence[PurePosixPath], folder: str
+    containers: Contents, service: str, paths: Sequence[PurePosixPath], folder: str
 ) -> Generator[bytes, None, None]:
     """A tar stream of a folder with these files, created while they are read. The folder gets their owner."""
     for path in paths:
@@ -79,7 +79,7 @@ def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes, None, 
 
 
 @contextmanager
-def _archive(containers: Containers, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
+def _archive(containers: Contents, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
     client = containers.client
     url = f"{client.base_url}/v{client.api_version}/containers/{containers.id(service)}/archive"
     with translated(f"read {path} in {service}"):

@@ -1,28 +1,40 @@
 """Actions on the containers of one Compose project, by service name."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
+from functools import cached_property
 from http import HTTPStatus
 from pathlib import PurePosixPath
 from typing import Literal
 
 from docker.errors import APIError, DockerException, NotFound
 
+from haop.docker import archives, kernel
 from haop.docker.contents import Contents, packed
 from haop.docker.engine import settled, translated
 from haop.docker.execution import run_inside
 from haop.docker.lookup import IDENTITY
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
-from haop.waiting import meanwhile
+from haop.waiting import meanwhile, wait_until
 
 # A program handles signals a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)
+_BUSY_SECONDS = 1.0  # so long Docker may answer nothing about a container that has ended
+_END_SECONDS = 5.0
 
 
 class Containers(Contents):
     """Acts on containers."""
+
+    pieces = archives.pieces
+    copy = archives.copy
+    _kernel_shows = False  # whether this machine's kernel has shown the processes of a container
+
+    @cached_property
+    def _ended(self) -> dict[int, float]:
+        return {}  # first processes of containers, and when they were first seen to have ended
 
     def start(self, service: str) -> None:
         """Start a container, unless it is running. One that waits for a restart by Docker is started at once."""
@@ -65,16 +77,59 @@ class Containers(Contents):
         Raises:
             HaopError: one of them is still running.
         """
-        volume = self._volume(service)
+        volume, first = self._volume(service), self._first_processes.get(service)
+        hint = "do not promote another node while it is running"
         with translated(f"kill the containers that use the volume of {service}"):
-            for _ in range(2):
+            if own := self.known(service):
+                kernel.kill(own)
+            for last in (False, False, True):
                 if not (running := users(self.client, volume)):
-                    return
+                    break
+                if last:
+                    names = ", ".join(container["Names"][0].lstrip("/") for container in running)
+                    raise HaopError(f"container {names} still uses the volume of {service}", hint=hint)
                 for container in running:
                     self._kill(container["Id"])
-            if remaining := [c["Names"][0].lstrip("/") for c in users(self.client, volume)]:
-                hint = "do not promote another node while it is running"
-                raise HaopError(f"container {', '.join(remaining)} still uses the volume of {service}", hint=hint)
+        wait_until(
+            lambda: not (own and first and kernel.is_of(first, own)), deadline=_END_SECONDS, clock=self.clock,
+            waiting_for=f"process {first} of {service} to end, which Docker reports as ended", hint=hint,
+        )  # fmt: skip
+
+    def has_lost_its_first_process(self, service: str) -> bool:
+        """Whether the process that it had at the last inspection has ended. It may have another by now."""
+        own, process = self.known(service), self._first_processes.get(service)
+        return bool(own and process and not kernel.is_of(process, own))
+
+    def is_frozen(self, service: str) -> bool:
+        """Whether its processes are frozen, by the kernel; False if that shows no containers."""
+        own, process = self.known(service), self._first_processes.get(service)
+        return bool(own and process and kernel.is_of(process, own) and kernel.is_frozen(process))
+
+    def has_just_ended(self, service: str, peers: Sequence[str]) -> bool:
+        """Whether its processes have ended within the last second, by the kernel; `peers` as for `shown_dead`."""
+        if not self.has_lost_its_first_process(service):
+            return False
+        since = self._ended.setdefault(self._first_processes[service], self.clock.monotonic())
+        return self.clock.monotonic() - since < _BUSY_SECONDS and self.shown_dead(service, peers)
+
+    def shown_dead(self, service: str, peers: Sequence[str]) -> bool:
+        """Whether nobody uses the service's volume, by the kernel; False also if the kernel cannot tell.
+
+        Docker's own answers about a container that has just ended take 0.2 s and more.
+
+        Args:
+            service: the name of the service.
+            peers: services of which one runs: what the kernel shows of it proves that it would show this one, too.
+        """
+        if not self.are_shown(peers) or not (own := self.known(service)) or kernel.runs(own):
+            return False
+        return not [each for each in users(self.client, self._volume(service)) if each["Id"] != own]
+
+    def are_shown(self, services: Sequence[str]) -> bool:
+        """Whether this machine's kernel shows the processes of Docker's containers: it does if it has shown one."""
+        found = (self.inspect(name) for name in (() if self._kernel_shows else services))
+        self._kernel_shows = self._kernel_shows or any(container and kernel.shows(container) for container in found)
+        return self._kernel_shows
 
     def servers(self, service: str) -> list[str]:
         """The containers that run PostgreSQL and mount the service's volume, including its own."""

@@ -50,11 +50,13 @@ def place(containers: Containers, service: str) -> PlaceSeen:
         done = run_inside(containers.client, containers.id(service), ["sh", "-c", _DATA_DIRECTORY])
         fields = done.out.split()
     try:
-        disk, free, mode, owner = fields[0], int(fields[3]), int(fields[-2], 8), fields[-1]
+        disk, size, free, mode, owner = fields[0], int(fields[1]), int(fields[3]), int(fields[-2], 8), fields[-1]
     except (IndexError, ValueError):
         output = f"{' '.join(fields)} {done.err}".strip()
         raise HaopError(f"cannot read the data directory of {service}: {output}") from None
-    return PlaceSeen(filesystem=disk, free_bytes=free * 1024, mode=mode, owned=owner == "postgres")
+    return PlaceSeen(
+        filesystem=disk, free_bytes=free * 1024, size_bytes=size * 1024, mode=mode, owned=owner == "postgres"
+    )
 
 
 def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str, int]]) -> OutlookSeen:

@@ -1,48 +1,144 @@
-"""Reports exits of containers, from Docker's event stream."""
+"""Reports exits of containers: from the kernel, where it shows their processes, else from Docker's event stream."""
 
+import os
+import select
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from queue import Empty, Queue
 from typing import Any
 
 import requests
 from docker.errors import DockerException
 
+from haop.docker import kernel
 from haop.docker.containers import Containers
 from haop.docker.engine import connect
-from haop.model.service import Exit, Problem
+from haop.model.service import ENDED, Exit, Problem
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
-_EVENTS = ["die", "oom", "destroy"]
+_EVENTS = ["start", "die", "oom", "destroy"]
 _RECONNECT_SECONDS = 0.5
+_CHECK_SECONDS = 0.5  # of whether to end
 
 
 def exits(containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
     """See `Runtime.exits`."""
-    oom: set[str] = set()
-    asked, running = _now(), _running(containers, names)
+    observer = _Observer(containers, project, names, until)
+    threading.Thread(target=observer.run, daemon=True, name="container events").start()
     while not until.is_set():
-        client = connect()  # a separate connection, because a stream blocks it
-        # From the exact time of the last check: a container may exit and restart before the stream starts.
-        filters = {"label": [f"{_PROJECT}={project}"], "event": _EVENTS}
-        stream = client.events(decode=True, since=asked, filters=filters)  # type: ignore[call-overload]
-        closer = threading.Thread(target=_close_when, args=(stream, until), daemon=True)
-        closer.start()
+        with suppress(Empty):
+            seen = observer.news.get(timeout=_CHECK_SECONDS)
+            if isinstance(seen, Exception):
+                raise seen
+            yield seen
+
+
+class _Observer:
+    """Reads Docker's events, and waits for the ends of the containers' first processes."""
+
+    def __init__(self, containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> None:
+        self.news: Queue[Exit | Exception] = Queue()
+        self._containers = containers
+        self._names = names
+        self._until = until
+        # Not "oom" alone: the kernel may kill one session, and the server keeps running.
+        self._filters = {"label": [f"{_PROJECT}={project}"], "event": _EVENTS}
+        self._oom: set[str] = set()
+        self._awaited: dict[str, object] = {}  # the starts whose end the kernel will tell
+        self._told: set[str] = set()  # whose end it has told, and Docker has not yet
+        self._ends: dict[str, float] = {}  # when it has told the last end of each
+        self._lock = threading.Lock()
+
+    def run(self) -> None:
+        """Until the event is set; an error is news, too."""
         try:
-            # Containers that exited between two streams, or while Docker was down.
-            now_running = _running(containers, names)
-            for name in running - now_running:
-                yield Exit(name, time.monotonic(), "it is not running")
-            for event in stream:
-                name = event["Actor"]["Attributes"].get(_SERVICE, "")
-                if name in names and (reason := _judge(event, name, oom)):
-                    yield Exit(name, time.monotonic(), reason)
-        except (DockerException, requests.RequestException, OSError, ValueError):
-            pass  # Docker was stopped; the next stream reports the exits, or fails
-        finally:
-            asked, running = _now(), _running(containers, names) if not until.is_set() else frozenset()
-            client.close()
-        until.wait(_RECONNECT_SECONDS)
+            self._read()
+        except Exception as error:  # noqa: BLE001 - raised where the exits are read
+            self.news.put(error)
+
+    def _read(self) -> None:
+        asked, running = _now(), self._running()
+        while not self._until.is_set():
+            client = connect()  # a separate connection, because a stream blocks it
+            # From the exact time of the last check: a container may exit and restart before the stream starts.
+            stream = client.events(decode=True, since=asked, filters=self._filters)  # type: ignore[call-overload]
+            closer = threading.Thread(target=_close_when, args=(stream, self._until), daemon=True)
+            closer.start()
+            try:
+                # Containers that exited between two streams, or while Docker was down.
+                now_running = self._running()
+                for name in running.keys() - now_running.keys():
+                    self._tell(name, "it is not running")
+                for name, container in now_running.items():
+                    self._await_end(name, container)
+                for event in stream:
+                    self._judge(event)
+            except (DockerException, requests.RequestException, OSError, ValueError):
+                pass  # Docker was stopped; the next stream reports the exits, or fails
+            finally:
+                asked, running = _now(), {} if self._until.is_set() else self._running()
+                client.close()
+            self._until.wait(_RECONNECT_SECONDS)
+
+    def _running(self) -> Mapping[str, Mapping[str, Any]]:
+        found = ((name, self._containers.inspect(name)) for name in self._names)
+        return {name: container for name, container in found if container and container["State"]["Running"]}
+
+    def _judge(self, event: Mapping[str, Any]) -> None:
+        attributes, action = event["Actor"]["Attributes"], event["Action"]
+        if (name := attributes.get(_SERVICE, "")) not in self._names:
+            return
+        if action == "start":
+            with self._lock:
+                self._told.discard(name)
+            self._oom.discard(name)
+            if container := self._containers.inspect(name):
+                self._await_end(name, container)
+        elif action == "oom":
+            self._oom.add(name)
+            if name in self._ends:  # Docker may tell this after the end
+                self.news.put(Exit(name, self._ends[name], Problem.OUT_OF_MEMORY, told=True))
+        elif action == "destroy":
+            self._tell(name, "the container was removed")
+        else:
+            killed = f", {Problem.OUT_OF_MEMORY}" if name in self._oom else ""
+            self._oom.discard(name)
+            self._tell(name, f"exit code {attributes.get('exitCode', 'unknown')}{killed}")
+
+    def _tell(self, name: str, reason: str) -> None:
+        """What Docker says; the kernel may have been faster."""
+        with self._lock:
+            self._awaited.pop(name, None)
+            told = name in self._told
+            self._told.discard(name)
+        self.news.put(Exit(name, self._ends[name] if told else time.monotonic(), reason, told))
+
+    def _await_end(self, name: str, container: Mapping[str, Any]) -> None:
+        """Let the kernel tell the end of a container that runs."""
+        if (descriptor := kernel.first_process(container)) is None:
+            return
+        start = object()
+        with self._lock:
+            self._awaited[name] = start
+        thread = threading.Thread(target=self._wait, args=(name, start, descriptor), daemon=True, name=f"end of {name}")
+        thread.start()
+
+    def _wait(self, name: str, start: object, descriptor: int) -> None:
+        poll = select.poll()
+        poll.register(descriptor, select.POLLIN)
+        ended = False
+        while not ended and not self._until.is_set():
+            ended = bool(poll.poll(_CHECK_SECONDS * 1000))
+        os.close(descriptor)
+        with self._lock:
+            if not ended or self._awaited.get(name) is not start:
+                return  # Docker was faster
+            del self._awaited[name]
+            self._told.add(name)
+            self._ends[name] = time.monotonic()
+        self.news.put(Exit(name, self._ends[name], ENDED))
 
 
 def _now() -> str:
@@ -53,23 +149,3 @@ def _now() -> str:
 def _close_when(stream: Any, until: threading.Event) -> None:
     until.wait()
     stream.close()
-
-
-def _running(containers: Containers, names: Sequence[str]) -> frozenset[str]:
-    found = ((name, containers.inspect(name)) for name in names)
-    return frozenset(name for name, container in found if container and container["State"]["Running"])
-
-
-def _judge(event: Mapping[str, Any], name: str, oom: set[str]) -> str | None:
-    """How a container exited; None if it did not: the kernel may kill one session, and the server keeps running."""
-    attributes = event["Actor"]["Attributes"]
-    if event["Action"] == "oom":
-        oom.add(name)
-        return None
-    if event["Action"] == "destroy":
-        return "the container was removed"
-    reason = f"exit code {attributes.get('exitCode', 'unknown')}"
-    if name in oom:
-        oom.discard(name)
-        return f"{reason}, {Problem.OUT_OF_MEMORY}"
-    return reason

@@ -40,6 +40,7 @@ class Lookup:
         self.identity = identity  # None: whatever cluster it is
         self.clock = clock
         self._ids: dict[str, str] = {}
+        self._first_processes: dict[str, int] = {}  # by service, as Docker last said; 0 if it did not run
         self._client: docker.APIClient | None = None
         self._lock = threading.Lock()
 
@@ -64,6 +65,7 @@ class Lookup:
                     self._ids.pop(service, None)
                     continue
                 if details["State"]["Status"] not in _REMOVAL_STATES:
+                    self._first_processes[service] = details["State"]["Pid"]
                     return details
                 self._await_removal(service, found)
         return None
@@ -97,6 +99,12 @@ class Lookup:
     def known(self, service: str) -> str | None:
         """The ID of the service's container, or None. It may be out of date if the container was just removed."""
         return self._ids.get(service) or self._find(service)
+
+    def exists(self, service: str) -> bool:
+        """Whether the service has a container now. Docker tells that also while it takes the container down."""
+        self._ids.pop(service, None)
+        with translated(f"look for {service}"):
+            return self._find(service) is not None
 
     def require(self, service: str) -> None:
         """Fail if the container is missing: Docker reports a missing file in the same way."""

@@ -65,6 +65,7 @@ class Facts:
     patroni: Mapping[str, Any] | Gap = field(default_factory=dict)  # Patroni's settings in etcd
     outlooks: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: when it ends
+    pooler: str | Gap = ""  # the version of its package; "" without one
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
 
     @property

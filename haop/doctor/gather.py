@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 from functools import partial
 from typing import TypeVar
 
-from haop.doctor import gather_certificates, gather_containers, gather_hosts, gather_machine, gather_project
+from haop.doctor import gather_containers, gather_hosts, gather_machine, gather_project
 from haop.doctor.facts import Facts
 from haop.errors import HaopError, Refused
 from haop.model.diagnosis import Gap
@@ -13,7 +14,7 @@ from haop.model.examined import ServerSeen
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable
-from haop.operations import status
+from haop.operations import certificate_ends, pooler, status
 from haop.operations.cluster import Cluster
 from haop.postgres import examine
 from haop.project import Project
@@ -35,7 +36,7 @@ def gather(project: Project) -> Facts:
         stale = {node.name: _has_primary_data(cluster, node) for node in assessment.status.nodes if _is_stopped(node)}
     secrets = cluster if isinstance(cluster, Gap) else cluster.secrets
     places, containers = gather_containers.examine(project, cluster, assessment)
-    outlooks, ends = gather_hosts.outlooks(cluster), gather_certificates.examine(cluster)
+    outlooks, ends = gather_hosts.outlooks(cluster), _certificates(cluster)
     return Facts(
         spec=project.spec,
         project=gather_project.examine(project, cluster, secrets, refusal=_refusal(cluster)),
@@ -50,6 +51,7 @@ def gather(project: Project) -> Facts:
         patroni=gather_hosts.patroni(cluster),
         outlooks=_with_one_reason(outlooks, servers),
         certificates=_with_one_reason(ends, servers),
+        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
     )
 
@@ -58,6 +60,10 @@ def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerS
     """The same; what is missing because a node is down has the reason that its server has."""
     down = {name: server for name, server in servers.items() if isinstance(server, Gap)}
     return {name: down.get(name, it) if isinstance(it, Gap) else it for name, it in found.items()}
+
+
+def _certificates(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
+    return {"": cluster} if isinstance(cluster, Gap) else certificate_ends.examine(cluster)
 
 
 def _attempt(read: Callable[[], T]) -> T | Gap:

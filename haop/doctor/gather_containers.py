@@ -1,21 +1,18 @@
 """Examines the nodes' disks and the containers of a Compose stack; creates and starts none."""
 
-import os
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
 from haop.model.examined import ContainerSeen, PlaceSeen
+from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.project import ENV, Project
 from haop.runtimes.local import LocalRuntime
-
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
 
 Places: TypeAlias = dict[str, PlaceSeen | Gap]
 ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]
@@ -29,7 +26,7 @@ def examine(project: Project, cluster: Cluster | Gap, assessment: Assessment | G
     if isinstance(cluster, Gap):
         return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
     if isinstance(cluster.runtime, LocalRuntime):
-        return {name: _folder(cluster, name, cluster.runtime) for name in nodes}, {}
+        return {name: disks.place(cluster, name) for name in nodes}, {}
     if reason:
         return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
     hashes = {} if project.spec.places else _hashes(cluster)
@@ -41,31 +38,7 @@ def examine(project: Project, cluster: Cluster | Gap, assessment: Assessment | G
 
 def is_examinable(cluster: Cluster, node: str) -> bool:
     """Whether a stopped node's data can be examined without creating a container."""
-    return cluster.project.spec.runtime != "compose" or containers_beside(cluster, node).inspect(node) is not None
-
-
-def containers_beside(cluster: Cluster, service: str) -> "Containers":
-    """The containers on the host of that service."""
-    from haop.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
-    from haop.runtimes.hosts import HostsRuntime  # noqa: PLC0415 - see above
-
-    if isinstance(cluster.runtime, HostsRuntime):
-        return cluster.runtime.containers(service)
-    return Containers(cluster.project.spec.name, cluster.secrets.cluster_id)
-
-
-def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:
-    data = cluster.project.state / "local" / node / "data"
-    try:
-        with runtime.run_as.files():
-            status, disk = data.stat(), os.statvfs(data)
-        owned = status.st_uid == runtime.run_as.uid
-    except FileNotFoundError:
-        return Gap(f"{node} has no data yet")
-    except (HaopError, OSError) as problem:
-        return Gap(f"{node}: {problem}")
-    free = disk.f_bavail * disk.f_frsize
-    return PlaceSeen(filesystem=str(status.st_dev), free_bytes=free, mode=status.st_mode & 0o777, owned=owned)
+    return cluster.project.spec.runtime != "compose" or disks.containers_beside(cluster, node).inspect(node) is not None
 
 
 def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerSeen | Gap:
@@ -73,7 +46,7 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
 
     try:
         container = examination.container(
-            containers_beside(cluster, service), service, passwords=passwords(cluster.secrets),
+            disks.containers_beside(cluster, service), service, passwords=passwords(cluster.secrets),
             wanted_hash=hashes.get(service),
         )  # fmt: skip
     except HaopError as problem:
@@ -82,16 +55,11 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
 
 
 def _place(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> PlaceSeen | Gap:
-    from haop.docker import examination  # noqa: PLC0415 - see above
-
     if isinstance(container, Gap):
         return container
     if not container.running:
         return Gap(f"{node} is not running, or is paused")
-    try:
-        return examination.place(containers_beside(cluster, node), node)
-    except HaopError as problem:
-        return Gap(f"{node}: {problem.message}")
+    return disks.place(cluster, node)
 
 
 def _hashes(cluster: Cluster) -> Mapping[str, str]:

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from haop.doctor.gather_containers import containers_beside
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
 from haop.model.endpoint import Endpoint
 from haop.model.examined import OutlookSeen, VoterSeen
 from haop.model.placing import ports_on
 from haop.model.service import State
+from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.patroni import etcd, rest
 
@@ -71,7 +71,7 @@ def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
                 if runtime.state(name).state is State.RUNNING
                 for port in ports
             }  # fmt: skip
-            return examination.outlook(containers_beside(cluster, node), node, others)
+            return examination.outlook(disks.containers_beside(cluster, node), node, others)
         except HaopError as problem:
             return Gap(f"{node}: {problem.message}")
 

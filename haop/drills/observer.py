@@ -29,6 +29,7 @@ class Observer:
         self._login = login
         self._stop = threading.Event()
         self._roles: dict[str, Role | None] = {}
+        self._primaries: dict[str, tuple[float, float]] = {}  # from the first such answer to the last such question
 
     def watching(self) -> AbstractContextManager[None]:
         """Watch for as long as the context is open."""
@@ -48,16 +49,22 @@ class Observer:
             try:
                 with connected(self._nodes[name], self._login, answer_seconds=0.5) as connection:
                     while not self._stop.wait(PAUSE_SECONDS):
-                        self._record(name, *observe.role(connection))
+                        self.record(name, time.monotonic(), *observe.role(connection))
             except ConnectionFailed:
-                self._record(name, None, 0)
+                self.record(name, time.monotonic(), None, 0)
                 self._stop.wait(_ABSENT_SECONDS)
 
-    def _record(self, name: str, role: Role | None, timeline: int) -> None:
+    def record(self, name: str, asked: float, role: Role | None, timeline: int) -> None:
+        """What a node has just answered to a question of that time. Its last answer says nothing about the present."""
         if name in self._roles and self._roles[name] is not role:
             where = f" on timeline {timeline}" if timeline else ""  # a standby that does not stream yet has none
             event = _SILENT if role is None else f"answers as {role}{where}"
             self._ledger.moments.append(Moment(time.monotonic(), event, name, Source.OBSERVER))
         self._roles[name] = role
-        if role is Role.PRIMARY and sum(each is Role.PRIMARY for each in [*self._roles.values()]) > 1:
+        since, _ = self._primaries.pop(name, (time.monotonic(), asked))
+        if role is not Role.PRIMARY:
+            return
+        others = [*self._primaries.values()]
+        self._primaries[name] = since, asked
+        if any(since <= last and first <= asked for first, last in others):
             self._ledger.moments.append(Moment(time.monotonic(), "two nodes answer as primary", name, Source.OBSERVER))

@@ -3,8 +3,10 @@
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from datetime import timedelta
 from typing import TypeVar
 
+from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold, guarding
 from haop.drills.ledger import Ledger, Moment, Source
 from haop.drills.network import Network
@@ -113,6 +115,13 @@ class Stage:
         """When another node answered as primary for the first time."""
         old, moments = self.ledger.old_primary, self.ledger.moments.copy()
         return next((each for each in moments if each.node != old and each.event.startswith(AS_PRIMARY)), None)
+
+    def was_fenced(self) -> bool:
+        """Whether the runtime has proven to the guard, since the fault, that the target had no process left."""
+        since = SYSTEM_CLOCK.now() - timedelta(seconds=time.monotonic() - self.ledger.fault_at)
+        phases = (phase for event in self.cluster.project.events(since) for phase in event.phases or ())
+        fences = (phase for phase in phases if (phase["event"], phase["node"]) == ("fenced", self.target))
+        return any(phase["at"] >= self.ledger.fault_at for phase in fences)
 
     def bring_up(self) -> None:
         """Wait until the guard has started what does not run; without a guard, do what `haop up` does."""

@@ -107,7 +107,7 @@ class Engine(Protocol):
 
     def restart(
         self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (),
+        outdated: Collection[str] = (), note: Note = ignored,
     ) -> None:  # fmt: skip
         """Restart these nodes, or all: in place, or one after the other with a switchover."""
 

@@ -7,20 +7,18 @@ from functools import partial
 
 from haop.clock import SYSTEM_CLOCK
 from haop.model.probe import NoAnswer
-from haop.model.server import Role
+from haop.model.server import Role, Server
 from haop.model.service import ServiceState, State
 from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
-from haop.postgres import observe
 from haop.postgres.answers import Unanswered
-from haop.postgres.connection import Login
 from haop.runtimes.base import Runtime
 
 
 def observe_cluster(
     spec: ClusterSpec,
     runtime: Runtime,
-    login: Login,
+    ask: Callable[[str], Server],
     role_on_disk: Callable[[str], Role | None],
     silent: frozenset[str] = frozenset(),
 ) -> ClusterStatus:
@@ -29,12 +27,12 @@ def observe_cluster(
     Args:
         spec: of the cluster.
         runtime: that runs it.
-        login: for the servers.
+        ask: what the server of a node says of itself; raises `Unanswered`.
         role_on_disk: the role in which a node would start; called if a running server refuses haop.
         silent: nodes that are known not to answer; their servers are not queried.
     """
     names = [node.name for node in spec.nodes]
-    observe_node = partial(_node, runtime=runtime, login=login, role_on_disk=role_on_disk, silent=silent)
+    observe_node = partial(_node, runtime=runtime, ask=ask, role_on_disk=role_on_disk, silent=silent)
     with ThreadPoolExecutor(max_workers=len(names), thread_name_prefix="observe") as pool:
         status = ClusterStatus(tuple(pool.map(observe_node, names)), SYSTEM_CLOCK.now())
     if status.primary and any(map(status.lost_by_primary, status.standbys)):
@@ -45,13 +43,14 @@ def observe_cluster(
 
 
 def _node(
-    name: str, *, runtime: Runtime, login: Login, role_on_disk: Callable[[str], Role | None], silent: frozenset[str]
-) -> NodeStatus:
+    name: str, *, runtime: Runtime, ask: Callable[[str], Server], role_on_disk: Callable[[str], Role | None],
+    silent: frozenset[str],
+) -> NodeStatus:  # fmt: skip
     endpoint, service = runtime.endpoint(name), runtime.state(name)
     if reason := _unavailable(service) or ("no answer" if name in silent else None):
         return Unreachable(name=name, endpoint=endpoint, service=service, reason=reason)
     try:
-        server = observe.server(endpoint, login)
+        server = ask(name)
     except Unanswered as error:
         primarys = error.kind is NoAnswer.DENIED and role_on_disk(name) is Role.PRIMARY
         return Unreachable(

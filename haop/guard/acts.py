@@ -4,7 +4,8 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from datetime import timedelta
+from contextlib import suppress
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
@@ -18,6 +19,7 @@ from haop.guard.problems import Problems, described, expected
 from haop.guard.wal_position import WalPosition
 from haop.model.server import Role
 from haop.model.service import State
+from haop.model.text import elapsed
 from haop.operations.cluster import Cluster
 from haop.runtimes.data import KeepsData
 
@@ -29,6 +31,7 @@ _OFTEN_SECONDS = 0.5  # while commits may be blocked
 # A failed act is repeated within a minute, so its problem is shown until then.
 _FAILED_SECONDS = 90.0
 _UNRECORDED = 100
+_UNWATCHED = timedelta(minutes=1)
 # Lost WAL cannot be repaired: it is shown for a day, and stays in the audit trail.
 _REMEMBERED_SECONDS = 86400.0
 
@@ -49,6 +52,15 @@ class Acts:
         project = self._cluster.project
         for reserve in (partial(intent.reserve, project), self._keeper.reserve, partial(guard_hold.prepare, project)):
             self._attempt("disk space for records", reserve)
+
+    def report_late_start(self) -> None:
+        """Record, for whom `[notify]` tells, that no guard has watched for a while: after a reboot, say."""
+        project, now = self._cluster.project, SYSTEM_CLOCK.now()
+        with suppress(KeyError, TypeError, ValueError):  # this is the first one
+            last = datetime.fromisoformat(guarding.last_status(project)["at"])
+            if project.spec.notify and now - last > _UNWATCHED:
+                detail = f"no guard has watched for {elapsed(last, now)}"
+                self._record("guard late start", "done", None, detail, time.monotonic())
 
     def look(self, name: str, *, silent: bool, primary: WalPosition | None) -> Look:
         """What the runtime reports about a node; if the node runs and does not answer, also what its files say.
@@ -74,8 +86,13 @@ class Acts:
             files.lacks,
         )
 
-    def fail_over(self, decision: FailOver, silent: frozenset[str]) -> str:
+    def fail_over(self, decision: FailOver, silent: frozenset[str], known: Callable[[], str]) -> str:
         """Fence, salvage, promote. Returns the new primary.
+
+        Args:
+            decision: what to do, and why.
+            silent: nodes that are known not to answer.
+            known: why the primary has failed, as far as the runtime has told it by then.
 
         Raises:
             HaopError: no standby was promoted.
@@ -104,7 +121,7 @@ class Acts:
                 intent.clear(project)
             raise
         salvaged = "".join(f"; {each}" for each in done.told)
-        detail = f"{decision.old or 'cluster'}: {decision.why}; {steps()}{salvaged}"
+        detail = f"{decision.old or 'cluster'}: {known()}; {steps()}{salvaged}"
         self._record(_FAILOVER, "done", done.node, detail, begun, phases=phases)
         # The failover is complete: if the record cannot be cleared now, it is cleared later.
         if mine:

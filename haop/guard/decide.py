@@ -4,7 +4,8 @@ Invariants, checked by `decide` itself for every decision that it makes:
 
     1. No action in maintenance: while a command runs or the guard is paused, the only decision is to end what serves
        the data of a fenced node. A pause does not prevent that; a running command does.
-    2. Never on one missed probe: a node is fenced only if the runtime reports that it has ended, or if it has missed
+    2. Never on one missed probe: a node is fenced only if the runtime reports that it has ended, or for some time that
+       all its processes are stopped, or if it has missed
        MISSES probes in a row over at least HANG_SECONDS in which the guard itself was awake, or has refused as many
        new connections, or has crashed CRASHES times within a minute.
     3. Never without a candidate: a failover needs a standby that answers now. `candidate_verified` says that this
@@ -77,6 +78,8 @@ def failure(view: View, node: Node, now: float) -> str | None:
         return f"crashed {CRASHES} times within a minute"
     silent = now - max(node.heard, view.watched_since)
     misses = [miss for miss in node.misses if miss.at >= view.watched_since]
+    if stopped := next((miss for miss in misses if miss.kind is NoAnswer.STOPPED), None):
+        return stopped.why
     if len(misses) >= MISSES and silent >= (STARTING_SECONDS if _starting(node) else HANG_SECONDS):
         return f"no answer for {silent:.1f} s, {len(misses)} probes missed ({misses[-1].why})"
     refusals = [miss for miss in node.refusals if miss.at >= view.watched_since]
@@ -265,5 +268,6 @@ def _require_evidence(view: View, decision: FailOver, now: float) -> None:
         return
     node = view.nodes[decision.old]
     probes = max(len(node.misses), len(node.refusals), len(node.crashes))
-    if not node.down and probes < MISSES:
+    stopped = any(miss.kind is NoAnswer.STOPPED for miss in node.misses)
+    if not node.down and not stopped and probes < MISSES:
         raise AssertionError(f"failover after only {probes} missed probes: {decision}")

@@ -1,20 +1,25 @@
 """The guard of one cluster: it applies what its probes observe, decides, and acts; one thing at a time."""
 
 import logging
+import sys
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
+from haop import process
 from haop.control import guard_hold, guarding, intent
 from haop.control.guarding import GuardLock
 from haop.guard.acts import Acts
 from haop.guard.decide import decide, primary_of
 from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
 from haop.guard.observations import (
+    STALL_SECONDS,
     Answer,
     BringBackStarted,
     FailedOver,
+    Miss,
     Node,
     Observation,
     Tick,
@@ -24,12 +29,14 @@ from haop.guard.observations import (
     apply,
 )
 from haop.guard.probes import Probes
-from haop.guard.problems import Problems
+from haop.guard.problems import Problems, run_supervised
 from haop.guard.wal_position import WalPosition
 from haop.model.lsn import Lsn
+from haop.model.probe import NoAnswer
 from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.project import CONFIG
+from haop.sidecars.monitoring import Monitoring
 
 _LOG = logging.getLogger(__name__)
 # Without news. Failures are news: a missed probe, an exit, a changed answer.
@@ -46,7 +53,9 @@ class Guard:
     It ends only on a signal, if another guard has taken over, or if the project is gone. After an error it goes on.
     """
 
-    def __init__(self, cluster: Cluster, lock: GuardLock) -> None:
+    def __init__(self, cluster: Cluster, lock: GuardLock, lateness: Callable[[], float] = lambda: 0.0) -> None:
+        """`lateness`: by how many seconds the machine delays what has a lower priority than the guard."""
+        self._lateness = lateness
         self._cluster = cluster
         self._lock = lock
         self._problems = Problems()
@@ -62,9 +71,13 @@ class Guard:
     def run(self, until: threading.Event) -> None:
         """Guard until the event is set, another guard has taken over, or the project is gone."""
         self._acts.prepare()
+        self._acts.report_late_start()
         self._position = WalPosition.parse(guarding.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
+        spec = self._cluster.project.spec
+        if spec.guard.metrics or spec.notify or Monitoring.name in spec.sidecars:
+            run_supervised("monitoring", self._tell_others, until, self._problems)
         while not until.is_set():
             try:
                 if not self._is_in_charge():
@@ -74,6 +87,12 @@ class Guard:
                 self._acts.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
+
+    def _tell_others(self) -> None:
+        """Metrics and messages, in a process of their own: nothing that they do or wait for can delay a failover."""
+        program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
+        for _ in process.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=process.proxies()):
+            pass
 
     def _is_in_charge(self) -> bool:
         """Whether this guard still holds the lock, and the project still exists; checked each second."""
@@ -109,6 +128,8 @@ class Guard:
             self._apply(seen)
 
     def _apply(self, seen: Observation) -> None:
+        if isinstance(seen, Miss) and seen.kind is NoAnswer.SILENT and self._lateness() > STALL_SECONDS:
+            seen = replace(seen, kind=NoAnswer.STARVED)
         self._view = apply(self._view, seen)
         if isinstance(seen, Answer) and seen.flushed:
             self._track_wal(seen.node, seen.timeline, seen.flushed)
@@ -180,9 +201,10 @@ class Guard:
         # If it is not urgent the old primary is asked once more: it may answer again since its last probe.
         gone = decision.old if decision.candidate_verified else None
         silent = frozenset(n.name for n in self._view.nodes.values() if n.down or n.name == gone)
-        promoted = None
+        promoted, ended = None, self._view.nodes[decision.old].exit if decision.old else None
+        known = partial(self._probes.reason, ended) if ended and ended.how == decision.why else lambda: decision.why
         try:
-            promoted = self._acts.fail_over(decision, silent)
+            promoted = self._acts.fail_over(decision, silent, known)
         finally:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 

@@ -263,7 +263,7 @@ def _apply_to_node(node: Node, seen: Answer | ClientAccepted | Miss | Look | Exi
 
 
 def _apply_miss(node: Node, miss: Miss) -> Node:
-    if miss.kind is NoAnswer.DENIED:  # too many connections, or a changed role: the server is alive
+    if miss.kind in {NoAnswer.DENIED, NoAnswer.PAUSED, NoAnswer.STARVED}:  # no free connection, a snapshot: no failure
         return replace(node, misses=(), refusals=(), heard=max(node.heard, miss.at))
     if miss.new_client:
         return replace(node, refusals=(*node.refusals, miss)[-_KEPT:])

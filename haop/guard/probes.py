@@ -22,8 +22,11 @@ from haop.postgres.probing import ProbeConnection, try_connect
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from haop.model.service import Exit
+
 PACE_SECONDS = 0.5
 _CONNECT_SECONDS = 5.0
+_STOPS_SECONDS = 0.25  # between two looks at whether a primary's processes are stopped
 # A server that has just gone may be back in a moment, so it is polled quickly at first, and slowly later.
 _AGAIN_SECONDS, _QUICKLY_SECONDS = 0.1, 10.0
 _RETURN_SECONDS = 1.0
@@ -37,6 +40,7 @@ class Probes:
         # Not a SimpleQueue: its get() can wait for ever if a signal interrupts it after the timeout, as in a guard that
         # was suspended (SIGSTOP) and is then told to end.
         self._is_new = threading.Event()
+        self._reasons: dict[tuple[str, float], str] = {}  # of ends that were told without
         self.sync_state: dict[str, str] = {}  # per primary: whom it waits for and who streams, for comparison only
         self._progress: dict[str, FlushProgress] = {}  # per primary
         self._problems = problems
@@ -55,10 +59,16 @@ class Probes:
         """For how many seconds each standby has not confirmed what that primary has written."""
         return self._progress[primary].unconfirmed_seconds if primary in self._progress else {}
 
+    def reason(self, ended: "Exit") -> str:
+        """Why a node has ended, as far as the runtime has told it by now."""
+        return self._reasons.get((ended.service, ended.at), ended.how)
+
     def start(self) -> None:
         """Start the threads. They end soon after the event is set; the process need not wait for them."""
         names = [node.name for node in self._cluster.project.spec.nodes]
-        threads: dict[str, Callable[[], None]] = {"exit events": partial(self._watch_exits, names)}
+        threads: dict[str, Callable[[], None]] = {
+            "exit events": partial(self._watch_exits, names), "stopped processes": self._watch_stops,
+        }  # fmt: skip
         for name in names:
             threads |= {
                 f"probes of {name}": partial(self._poll, name),
@@ -71,10 +81,29 @@ class Probes:
         while not self._until.is_set():
             try:
                 for ended in self._cluster.runtime.exits(names, self._until):
-                    self._publish(ended)
+                    if ended.told:
+                        self._reasons[ended.service, ended.at] = ended.how
+                    else:
+                        self._publish(ended)
             except HaopError as error:  # Docker may be restarting
                 self._problems.report("runtime", error.message)
                 self._until.wait(_RETURN_SECONDS)
+
+    def _watch_stops(self) -> None:
+        """Whose processes are all stopped cannot answer: `guard.stopped_after` decides then, not its silence."""
+        stopped: dict[str, float] = {}  # for how many seconds
+        limit = self._cluster.project.spec.guard.stopped_after_seconds
+        now, pause = time.monotonic(), _STOPS_SECONDS
+        while not self._until.wait(pause):
+            before, now = now, time.monotonic()
+            if now - before > 2 * _STOPS_SECONDS:
+                continue  # this process was stopped, too: somebody stops the whole machine
+            frozen = filter(self._cluster.runtime.frozen, tuple(self._primaries))
+            stopped = {name: stopped[name] + now - before if name in stopped else 0.0 for name in frozen}
+            for name, seconds in stopped.items():
+                kind = NoAnswer.STOPPED if seconds >= limit else NoAnswer.PAUSED
+                self._publish(Miss(name, now, kind, f"{kind} for {seconds:.1f} s"))
+            pause = min([_STOPS_SECONDS, *(limit - seconds for seconds in stopped.values() if seconds < limit)])
 
     def _poll(self, name: str) -> None:
         endpoint, login = self._cluster.runtime.endpoint(name), self._cluster.accounts.admin

@@ -28,7 +28,7 @@ class Backup:
     @property
     def at(self) -> datetime:
         """When it began."""
-        return datetime.strptime(self.id, _ID).replace(tzinfo=UTC)
+        return _begun(self.id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +85,7 @@ class Repository:
     segment_bytes: int = 2**24
     current: datetime | None = None  # all WAL until then is there
     restorable: bool = True  # whether a backup leads to the present
+    newest: datetime | None = None  # when the newest of these was begun
     anew: bool = False  # begun less than a week ago, although the cluster had an archive
     copied: datetime | None = None  # all that was there then is also in the other store
     elsewhere: str = ""  # the newest backup there
@@ -167,8 +168,10 @@ def parse(lines: Iterable[str]) -> Repository:
                 values[name] = _moment(at)
             case ["free", free, total]:
                 values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
-            case ["anew" | "restorable" as name, *backup]:
-                values[name] = bool(backup)
+            case ["restorable", *backup]:
+                values |= {"restorable": bool(backup), "newest": _begun(backup[0]) if backup else None}
+            case ["anew", *_]:
+                values["anew"] = True
             case ["uncopied", at, *words]:
                 values |= {"uncopied": " ".join(words), "uncopied_since": _moment(at)}
             case ["place" | "failed" | "untried" | "elsewhere" as name, *words]:
@@ -235,6 +238,10 @@ def _undone(repository: Repository, moment: datetime) -> Undone | None:
 
 def _unreachable(what: str, ranges: Sequence[Range]) -> Refused:
     return Refused(f"cannot restore {what}", hint=f"possible: {'; '.join(map(str, ranges))}")
+
+
+def _begun(backup: str) -> datetime:
+    return datetime.strptime(backup, _ID).replace(tzinfo=UTC)
 
 
 def _moment(seconds: str) -> datetime:

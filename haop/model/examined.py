@@ -40,6 +40,7 @@ class PlaceSeen:
 
     filesystem: str  # the same for nodes that share a disk
     free_bytes: int
+    size_bytes: int
     mode: int
     owned: bool  # by the user that runs the server
 

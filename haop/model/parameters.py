@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from functools import partial
 
 from haop.model.table import SpecError, Table
 
@@ -35,16 +36,22 @@ def parameters_from(table: Table) -> dict[str, str]:
     return parameters
 
 
+def max_connections(parameters: Mapping[str, str]) -> int:
+    """How many connections each server has."""
+    return _number(parameters, "max_connections", 100)
+
+
+def _number(parameters: Mapping[str, str], name: str, default: int) -> int:
+    return int(value) if (value := parameters.get(name, "")).isdecimal() else default
+
+
 def check_limits(parameters: Mapping[str, str], *, nodes: int, archives: int) -> None:
     """Check limits with which PostgreSQL would not start, or no standby or archive could follow.
 
     Raises:
         SpecError: one is too low.
     """
-
-    def number(name: str, default: int) -> int:
-        return int(value) if (value := parameters.get(name, "")).isdecimal() else default
-
+    number = partial(_number, parameters)
     reserved = number("superuser_reserved_connections", 3) + number("reserved_connections", 0)
     archive = " and the archive" if archives else ""
     for name, least, why in (

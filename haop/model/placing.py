@@ -34,12 +34,13 @@ def ports_on(host: HostSpec, places: HostsSpec, nodes: Iterable[Placed]) -> dict
     return voter | {node.name: (node.port, node.port + REST_AFTER) for node in nodes if node.host == host.name}
 
 
-def check_places(places: HostsSpec, nodes: Iterable[Placed]) -> None:
+def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
     """Check that every part has an address and a port of its own.
 
     Args:
         places: the hosts.
         nodes: the nodes.
+        sidecars: the services beside them, each with its host.
 
     Raises:
         SpecError: two parts would collide, or others could not reach one.
@@ -47,6 +48,11 @@ def check_places(places: HostsSpec, nodes: Iterable[Placed]) -> None:
     _check_addresses(places)
     taken = {(host, port): "etcd" for host in places.voters for port in (places.etcd_port, places.etcd_port + 1)}
     taken |= {(host.name, places.proxy): "the proxy" for host in places.hosts if places.proxy}
+    for home, sidecar in sidecars:
+        for port in range(sidecar.port, sidecar.port + sidecar.ports if sidecar.port else 0):
+            if other := taken.get((home, port)):
+                raise SpecError(f"{sidecar.name}.port", f"{port} is already the port of {other} on {home}")
+            taken[home, port] = f"[{sidecar.name}]"
     for index, node in enumerate(nodes):
         name, host, port = node.name, node.host, node.port
         for number, what in ((port, f"node '{name}'"), (port + REST_AFTER, f"Patroni of '{name}'")):

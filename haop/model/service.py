@@ -59,6 +59,7 @@ class Service:
     volume: Volume | None = None
     folders: Mapping[str, str] = field(default_factory=dict)  # folders of the stack to their mount points; read-only
     user: str | None = None
+    reloads: bool = False  # it notices changed secrets by itself, and needs no restart for them
     reaps: bool = False  # its program does not reap children: it needs an init process
     capabilities: tuple[str, ...] = ()  # Linux capabilities; all others are dropped
     health: HealthCheck | None = None
@@ -108,13 +109,17 @@ class Ending:
     how: str
 
 
+ENDED = "its process ended"
+
+
 @dataclass(frozen=True, slots=True)
 class Exit:
     """The end of a service's process, reported by the runtime at once."""
 
     service: str
     at: float  # monotonic clock, seconds
-    how: str  # "exit code 137, out of memory"; "its process ended" if the runtime knows no more
+    how: str  # "exit code 137, out of memory"; ENDED if the runtime knows no more
+    told: bool = False  # whether this end was reported before, without the reason
 
 
 @dataclass(frozen=True, slots=True, order=True)

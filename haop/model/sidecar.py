@@ -14,14 +14,20 @@ from haop.model.table import Table
 class Surroundings:
     """What a sidecar knows about its cluster."""
 
+    cluster: str
     nodes: tuple[str, ...]
     places: tuple[Endpoint, ...]  # of the nodes, as a sidecar reaches them
+    apart: bool  # whether they have a network of their own, not that of their machine
     image: str  # of the nodes
     database: str
     owner: str
+    max_connections: int  # of each node
     beside: Mapping[str, "Sidecar"]  # all sidecars by name, including itself
     secrets: Mapping[str, str] = field(repr=False)  # the keys of `.env`, with their values
     authority: str  # the certificate that clients trust, as PEM; "" if the servers have no TLS
+    require_tls: bool
+    # The certificate and key for a name, as PEM.
+    certify: Callable[[str], tuple[str, str]] = field(repr=False)
 
 
 class Sidecar:
@@ -29,6 +35,9 @@ class Sidecar:
 
     name: ClassVar[str]  # of its table, its service and its container
     runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # the others refuse its table
+    everywhere: ClassVar[bool] = False  # of a cluster over several hosts: one on each, named after it
+    settles: ClassVar[bool] = False  # there it can be on another host than the others
+    serves: ClassVar[bool] = True  # clients of the cluster notice its restart
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
     logs_as_node: ClassVar[bool] = False  # its log has PostgreSQL's format: `haop logs` shows it
@@ -58,6 +67,10 @@ class Sidecar:
         """The default that `haop init` writes to `haop.toml`; None if it adds none."""
         return None
 
+    def on(self, host: str) -> Self:
+        """The one of that host, if there is one everywhere."""
+        raise NotImplementedError
+
     def service(self, around: Surroundings) -> Service:
         """The service to run.
 
@@ -65,6 +78,11 @@ class Sidecar:
             BadConfiguration: a secret is missing, or cannot be used.
         """
         raise NotImplementedError
+
+    @property
+    def ports(self) -> int:
+        """How many it uses on its host, over several: from `port` on."""
+        return 1
 
     @property
     def programs(self) -> Mapping[str, str | None]:

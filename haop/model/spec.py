@@ -11,7 +11,9 @@ from enum import StrEnum
 from typing import Any, Self
 
 from haop.model.containers import ComposeSpec
+from haop.model.guard import GuardSpec
 from haop.model.hosts import PROXY, VOTER, WATCHER, HostsSpec
+from haop.model.notify import notifies
 from haop.model.objectives import Objectives
 from haop.model.pages import PAGES, PagesSpec
 from haop.model.parameters import check_limits, check_promise, parameters_from
@@ -84,26 +86,6 @@ class LocalSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GuardSpec:
-    """Automatic failover: whether the guard runs, and what it may do."""
-
-    enabled: bool = True
-    salvage: bool = True  # before a promotion, replay the WAL that only the dead primary has
-    rebuild: bool = False  # clone a node again if it cannot rejoin otherwise
-
-    @classmethod
-    def from_table(cls, table: Table) -> Self:
-        """From `[guard]`."""
-        made = cls(
-            enabled=table.flag("enabled", default=True),
-            salvage=table.flag("salvage", default=True),
-            rebuild=table.flag("rebuild", default=False),
-        )
-        table.close()
-        return made
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSpec:
     """The specification of a cluster."""
 
@@ -120,7 +102,8 @@ class ClusterSpec:
     objectives: Objectives = field(default_factory=Objectives)
     drill_every_seconds: float = 0.0  # how often drills are wanted; 0: whenever
     parameters: Mapping[str, str]
-    guard: GuardSpec = GuardSpec()
+    guard: GuardSpec = field(default_factory=GuardSpec)
+    notify: bool = False  # whether the guard tells somebody what happened
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
@@ -130,8 +113,11 @@ class ClusterSpec:
     def host_of(self, service: str) -> str:
         """The host of a service: a node has its own, the sidecars have one together, others are named after it."""
         hosts = {node.name: node.host for node in self.nodes}
-        if self.places and service in self.sidecars:
-            wanted = (sidecar.host for sidecar in self.sidecars.values())
+        if self.places and (found := self.sidecars.get(service)):
+            if found.everywhere or (found.settles and found.host):
+                return str(found.host)
+            together = (each for each in self.sidecars.values() if not (each.everywhere or each.settles))
+            wanted = (sidecar.host for sidecar in together)
             return next(filter(None, wanted), self.places.hosts[0].name)
         return hosts.get(service) or service.removeprefix(VOTER).removeprefix(WATCHER).removeprefix(PROXY)
 
@@ -187,8 +173,8 @@ class ClusterSpec:
         runtime = cluster.choice("runtime", RUNTIMES, "local")
         engine = cluster.shaped("engine", _WORD, "the name of an engine") or "streaming"
         _check_engine(engine, runtime)
-        sidecars = _sidecars(top, kinds or (), runtime)
         places = HostsSpec.from_tables(top) if runtime == "hosts" else None
+        sidecars = _sidecars(top, kinds or (), runtime, places)
         spec = cls(
             name=cluster.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
             postgres=cluster.choice("postgres", POSTGRES_VERSIONS),
@@ -205,14 +191,15 @@ class ClusterSpec:
             drill_every_seconds=drills.duration("every", 0.0),
             parameters=parameters_from(postgres.table("parameters", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
+            notify=notifies(top),
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
         )
+        _check_tellers(spec)
         _check_names(spec, {kind.name for kind in kinds or ()}, document)
-        archives = sum(len(sidecar.slots) for sidecar in sidecars.values())
-        check_limits(spec.parameters, nodes=len(spec.nodes), archives=archives)
+        check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
         if spec.zero_loss:
             check_promise(spec.parameters, salvages=spec.guard.salvage)
         for table in (cluster, database, postgres, drills, *([] if kinds is None else [top])):
@@ -249,13 +236,16 @@ def _nodes(top: Table, places: HostsSpec | None) -> tuple[NodeSpec, ...]:
     return tuple(nodes)
 
 
-def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str) -> dict[str, Sidecar]:
+def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: HostsSpec | None) -> dict[str, Sidecar]:
     """The sidecars in `haop.toml`."""
-    found = {}
+    found: dict[str, Sidecar] = {}
     for kind in kinds:
         given = kind.name in top.values
         if runtime in kind.runtimes:
-            if made := kind.from_table(top.table(kind.name, required=False), given=given):
+            made = kind.from_table(top.table(kind.name, required=False), given=given)
+            if made and places and kind.everywhere:
+                found |= {f"{kind.name}-{host.name}": made.on(host.name) for host in places.hosts}
+            elif made:
                 found[kind.name] = made
         elif given and kind.name != PAGES:
             raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
@@ -269,20 +259,31 @@ def _check_engine(engine: str, runtime: str) -> None:
         raise SpecError("cluster.engine", f"{engine!r} needs runtime = {wanted}, not {runtime!r}")
 
 
+def _check_tellers(spec: ClusterSpec) -> None:
+    """Check that somebody watches: a guard, or on each host its watcher."""
+    if spec.places and spec.notify:
+        raise SpecError("notify", "over several hosts [monitoring] sends the messages; write that instead")
+    watches, key = (spec.places.watch, "patroni.watch") if spec.places else (spec.guard.enabled, "guard.enabled")
+    for table, given in (("notify", spec.notify), ("monitoring", "monitoring" in spec.sidecars)):
+        if given and not watches:
+            raise SpecError(table, f"nobody would notice anything: remove it, or set {key} = true")
+
+
 def _check_names(spec: ClusterSpec, names: set[str], document: Mapping[str, Any]) -> None:
     """Check that names and ports are unique, and that the local runtime has no container settings."""
     if "compose" in document and not spec.in_containers:
         raise SpecError("compose", f'only with runtime = "compose" or "hosts", not {spec.runtime!r}')
     check_sidecars(spec.places, spec.sidecars.values(), spec.nodes)
     if spec.places:
-        check_places(spec.places, spec.nodes)
+        hosts = ((spec.host_of(name), sidecar) for name, sidecar in spec.sidecars.items())
+        check_places(spec.places, spec.nodes, hosts)
         if not spec.require_tls:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
         if spec.compose.init_scripts:
             raise SpecError("compose.init_scripts", 'only with runtime = "compose"; run them with haop psql')
-    if spec.runtime != "compose":
-        if spec.adopted:
-            raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
+    if spec.runtime != "compose" and spec.adopted:
+        raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
+    if spec.places:
         return
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}
     for name, sidecar in spec.sidecars.items():
@@ -291,7 +292,7 @@ def _check_names(spec: ClusterSpec, names: set[str], document: Mapping[str, Any]
         if sidecar.port:
             taken[sidecar.port] = f"[{name}]"
     for index, node in enumerate(spec.nodes):
-        if node.name in {*names, "cluster"}:
+        if node.name in {*(names if spec.runtime == "compose" else spec.sidecars), "cluster"}:
             raise SpecError(f"nodes[{index}].name", f"'{node.name}' is reserved; choose another name")
 
 

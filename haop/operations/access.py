@@ -1,24 +1,29 @@
 """Check that the application can write, and that haop's roles can connect: a healthy server may refuse both."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
+from haop.model.endpoint import Endpoint
 from haop.model.finding import Finding, Severity
+from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
 from haop.postgres import access
 from haop.postgres.answers import Unanswered
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.roles import READER
+from haop.sidecars.pooler import Pooler
 
 # Findings that mean an outage for the application; and all findings of this module.
 LOCKED_OUT = frozenset({"application-refused", "application-read-only"})
-CODES = LOCKED_OUT | {"role-hindered"}
+CODES = LOCKED_OUT | {"role-hindered", "pooler-refused"}
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """From connections to the primary, also with the application's role. None is a reason for a failover."""
     if primary := status.primary:
         yield from _application(cluster, primary.name)
+        yield from through_pooler(cluster)
         yield from _roles(cluster, primary.name)
 
 
@@ -48,6 +53,27 @@ def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
             message=f"{spec.owner} cannot write to {spec.database}: default_transaction_read_only is on for it",
             hint=f"ALTER DATABASE {spec.database} or ALTER ROLE {spec.owner} RESET default_transaction_read_only",
         )  # fmt: skip
+
+
+def through_pooler(cluster: Cluster) -> Iterator[Finding]:
+    """PgBouncer may run and be paused, refuse the application, or have lost the primary."""
+    if not isinstance(pooler := cluster.project.spec.sidecars.get(Pooler.name), Pooler):
+        return  # over several hosts each listens on its own loopback interface
+    if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
+        return  # a finding of its own
+    try:
+        if not access.is_read_only(
+            Endpoint("127.0.0.1", pooler.port), replace(cluster.accounts.application, pooled=True)
+        ):
+            return
+        why = "it leads to a standby"
+    except Unanswered as error:
+        why = error.message
+    yield Finding(
+        code="pooler-refused", severity=Severity.ERROR, node=Pooler.name,
+        message=f"the application cannot write through the pooler: {why}",
+        hint=f"create what it needs: haop up; see why: haop logs --node {Pooler.name}",
+    )  # fmt: skip
 
 
 def _roles(cluster: Cluster, primary: str) -> Iterator[Finding]:

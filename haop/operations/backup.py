@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop import state_file
@@ -19,6 +19,7 @@ from haop.postgres.connection import connected
 from haop.progress import Progress
 from haop.runtimes.base import Repeatable
 from haop.sidecars.backup import Archive
+from haop.sidecars.offsite import Offsite
 from haop.waiting import wait_until
 
 _ARCHIVE_SECONDS = 60.0
@@ -74,6 +75,18 @@ class Store:
         if found.place != self.archive.repository:
             raise Refused(f"the backup service still uses {found.place}", hint="apply haop.toml: haop up")
         return found
+
+
+def health(cluster: Cluster) -> Repository:
+    """What the archive's service knows without looking at each file.
+
+    Raises:
+        HaopError: there are no backups, or the service does not answer.
+    """
+    found = backups.parse(Store.of(cluster).run("health").splitlines())
+    if Offsite.name in cluster.project.spec.sidecars:
+        return found
+    return replace(found, copied=None, uncopied=None, uncopied_since=None)  # what is left of an earlier copy
 
 
 def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:

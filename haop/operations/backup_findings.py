@@ -3,13 +3,11 @@
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
 from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
-from haop.model import backups
 from haop.model.backups import Repository
 from haop.model.containers import layout
 from haop.model.finding import Finding, Severity
@@ -17,10 +15,9 @@ from haop.model.service import State
 from haop.model.sizes import size
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
-from haop.operations.backup import Store
+from haop.operations import backup
 from haop.operations.cluster import Cluster
 from haop.sidecars.backup import Archive
-from haop.sidecars.offsite import Offsite
 
 _LATE = timedelta(minutes=2)
 _UNCOPIED = timedelta(minutes=15)
@@ -39,17 +36,13 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             hint="choose a folder on another disk: backup.repository in haop.toml",
         )  # fmt: skip
     try:
-        found = backups.parse(Store.of(cluster).run("health").splitlines())
+        found = backup.health(cluster)
     except HaopError as error:
         yield Finding(
             code="backup-unknown", severity=Severity.WARNING, node=Archive.name,
             message=f"the state of the backups is unknown: {error.message}", hint="haop logs",
         )  # fmt: skip
         return
-    here = Offsite.name in cluster.project.spec.sidecars
-    found = (
-        found if here else replace(found, copied=None, uncopied=None, uncopied_since=None)
-    )  # what is left of an earlier copy
     yield from assess(found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times))
 
 

@@ -1,12 +1,15 @@
 """A project with its runtime and its replication engine."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 
 from haop.engines.base import Engine
 from haop.engines.registry import ENGINES
 from haop.errors import BadConfiguration, Refused
 from haop.model.endpoint import Endpoint
+from haop.model.parameters import max_connections
 from haop.model.server import Role
 from haop.model.service import Service
 from haop.model.sidecar import Surroundings
@@ -63,15 +66,19 @@ class Cluster:
         authority = self.project.tls / "ca.crt"
         own_network = isinstance(self.runtime, Unattended) and not spec.places
         surroundings = Surroundings(
-            nodes=tuple(node.name for node in spec.nodes), database=spec.database, owner=spec.owner,
+            cluster=spec.name, nodes=tuple(node.name for node in spec.nodes), database=spec.database, owner=spec.owner,
             places=tuple(
                 Endpoint(node.name, 5432) if own_network else self.runtime.endpoint(node.name) for node in spec.nodes
             ),
-            image=node_image(spec),
+            apart=own_network, image=node_image(spec), max_connections=max_connections(spec.parameters),
             beside=spec.sidecars, secrets=self.secrets.values,
             authority=authority.read_text(encoding="utf-8") if authority.exists() else "",
+            require_tls=spec.require_tls, certify=partial(_certificate, self.project.tls),
         )  # fmt: skip
-        return {**nodes, **{name: sidecar.service(surroundings) for name, sidecar in spec.sidecars.items()}}
+        return {
+            **nodes,
+            **{name: replace(each.service(surroundings), name=name) for name, each in spec.sidecars.items()},
+        }
 
     def settings(self) -> str:
         """The rendered `postgresql.conf`."""
@@ -130,3 +137,9 @@ def _runtime(project: Project, secrets: Secrets) -> Runtime:
     from haop.runtimes.local import LocalRuntime  # noqa: PLC0415 - see above
 
     return LocalRuntime(project.spec, project.state, project.stack)
+
+
+def _certificate(folder: Path, name: str) -> tuple[str, str]:
+    from haop import certificates  # noqa: PLC0415 - takes 30 ms
+
+    return certificates.issue(folder, name)

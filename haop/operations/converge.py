@@ -18,6 +18,10 @@ def restart(
     cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Callable[[Sequence[str]], bool]
 ) -> status.Assessment:
     """Restart what needs it, if `consent` allows that; else return a finding."""
+    beside = cluster.project.spec.sidecars
+    if unnoticed := [name for name in outdated if name in beside and not beside[name].serves]:
+        restarts.sidecars(cluster, unnoticed, progress)
+        outdated = [name for name in outdated if name not in unnoticed]
     changes = cluster.engine.pending(outdated)
     if not changes:
         return status.observe(cluster)

@@ -7,7 +7,7 @@ not answer. Without a password it works if the driver has one from elsewhere: PG
 import json
 import shlex
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from urllib.parse import quote, urlencode
 
 from haop.errors import Refused
@@ -15,6 +15,7 @@ from haop.model import proof
 from haop.model.endpoint import Endpoint
 from haop.operations.cluster import Cluster
 from haop.runtimes.base import Unattended
+from haop.sidecars.pooler import PORT, READS, Pooler, poolers
 
 CONNECT_SECONDS = 3
 # A dead server is detected after 5 s without data and three unanswered probes, or 10 s after unacknowledged data.
@@ -34,10 +35,13 @@ class Target:
     password: str | None = field(repr=False)  # None: not shown
     read: bool
     ca: str | None  # the path of the authority's certificate for the application; None: no TLS
+    pooled: bool = False  # the pooler knows the primary
 
     @property
     def session(self) -> str:
         """The value of libpq's `target_session_attrs`."""
+        if self.pooled:
+            return "any"
         return "prefer-standby" if self.read else "read-write"
 
     @property
@@ -52,7 +56,7 @@ class Target:
 
     def libpq_parameters(self) -> dict[str, str | int]:
         """The same, with those that only libpq has."""
-        return {**self.parameters(), **proof.asked(self.ca), **_KEEPALIVE}
+        return {**self.parameters(), **proof.asked(self.ca, pooled=self.pooled), **_KEEPALIVE}
 
 
 def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
@@ -75,6 +79,19 @@ def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) 
         read=read,
         ca=ca if authority.exists() or runtime.tls else None,
     )
+
+
+def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+    """The address of PgBouncer, which leads to the primary; for reads, another name leads to a standby.
+
+    Raises:
+        Refused: the cluster has none.
+    """
+    spec, direct = cluster.project.spec, target(cluster, read=False, network=network, show_password=show_password)
+    if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
+        raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
+    place = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
+    return replace(direct, hosts=(place,), database=f"{spec.database}{READS if read else ''}", pooled=True)
 
 
 def libpq(to: Target) -> str:
@@ -122,7 +139,7 @@ def jdbc(to: Target) -> str:
     if to.password is not None:
         parameters["password"] = to.password
     parameters |= {
-        "targetServerType": "preferSecondary" if to.read else "primary",
+        "targetServerType": "any" if to.pooled else "preferSecondary" if to.read else "primary",
         "hostRecheckSeconds": 2,
         "connectTimeout": CONNECT_SECONDS,
         "tcpKeepAlive": "true",
@@ -161,7 +178,7 @@ def env(to: Target) -> str:
         **({} if to.password is None else {"PGPASSWORD": to.password}),
         "PGTARGETSESSIONATTRS": to.session,
         "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS),
-        **proof.variables(to.ca),
+        **proof.variables(to.ca, pooled=to.pooled),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
 

@@ -12,6 +12,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.progress import Progress
 from haop.sidecars import registry
+from haop.sidecars.monitoring import Monitoring
 from haop.waiting import wait_until
 
 
@@ -66,6 +67,12 @@ def _drop_slots(cluster: Cluster, name: str) -> None:
                 partial(replication.drop_slot, link, slot_of(name)), deadline=30, pause=0.02,
                 waiting_for=f"{node.name} to release the slot of {name}", hint="haop up --prune",
             )  # fmt: skip
+
+
+def silence(cluster: Cluster, names: Sequence[str]) -> None:
+    """Stop a Prometheus that gets no metrics any more: it would raise an alarm."""
+    if Monitoring.name in names:
+        cluster.runtime.stop(Monitoring.name)
 
 
 def findings(names: Sequence[str]) -> tuple[Finding, ...]:

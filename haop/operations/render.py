@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from haop import state_file
 from haop.clock import SYSTEM_CLOCK
@@ -72,7 +72,12 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
             hint=f"put your change into haop.toml, then remove stack/{name} and run: haop render",
         )
     if changes.stale:
-        project.stack.mkdir(exist_ok=True)
+        for folder in sorted(
+            {project.stack / above for name in changes.diffs for above in PurePosixPath(name).parents}
+        ):
+            if not folder.exists():
+                folder.mkdir()
+                folder.chmod(0o755)  # whatever the umask is: the services' users read them
         for name in changes.diffs:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
             state_file.replace(project.stack / name, files[name], mode=mode, durable=False)  # it can be rendered again

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 from haop.control.audit import audited
 from haop.errors import NoPrimary
-from haop.operations import render, status
+from haop.operations import pooler, render, status
 from haop.operations.cluster import Cluster
 from haop.progress import Progress
 from haop.waiting import wait_until
@@ -36,14 +36,14 @@ def one(cluster: Cluster, name: str, progress: Progress) -> None:
         HaopError: it did not start again.
     """
     nodes = frozenset({cluster.require_node(name)})
-    with audited(cluster.project, "restart", node=name):
-        cluster.engine.restart(progress, nodes)
+    with audited(cluster.project, "restart", node=name), pooler.waiting_clients(cluster, patient=False) as note:
+        cluster.engine.restart(progress, nodes, note=note)
 
 
 def everything(cluster: Cluster, progress: Progress) -> None:
     """Restart all nodes in place."""
-    with audited(cluster.project, "restart") as outcome:
-        cluster.engine.restart(progress)
+    with audited(cluster.project, "restart") as outcome, pooler.waiting_clients(cluster, patient=False) as note:
+        cluster.engine.restart(progress, note=note)
         outcome.detail = ", ".join(node.name for node in cluster.project.spec.nodes)
 
 
@@ -68,7 +68,8 @@ def rolling(
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     with audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
-        cluster.engine.restart(progress, only, rolling=True, outdated=outdated)
+        with pooler.waiting_clients(cluster) as note:
+            cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)
         primary = cluster.engine.observe().primary
         name = primary.name if primary else "no node"
         outcome.detail = "; ".join((*changes.summary(), f"{name} is primary"))

@@ -11,11 +11,13 @@ from haop.model import outside
 from haop.model.containers_health import assess_containers
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, assess, health
+from haop.model.notify import ADDRESSES, EXAMPLES
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
 from haop.operations import access, backup_findings
 from haop.operations.cluster import Cluster
+from haop.sidecars.monitoring import Monitoring
 
 # Replication problems of the whole cluster. Those of a single node have the node's name.
 _CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}
@@ -49,7 +51,7 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
                 hint=f"repair the cluster: {begun.remedy}",
             ),
         )  # fmt: skip
-    findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster))
+    findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
     findings += (*access.findings(cluster, status), *backup_findings.findings(cluster, status))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), addons)
@@ -85,9 +87,8 @@ def _guard(cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
 
 def _drills(cluster: Cluster) -> tuple[Finding, ...]:
     """Whether a drill is overdue, by the names of the reports."""
-    every, folder = cluster.project.spec.drill_every_seconds, cluster.project.state / "drills"
-    moments = map(_moment, folder.glob("*.json")) if every else ()
-    last = max(filter(None, moments), default=None)
+    every = cluster.project.spec.drill_every_seconds
+    last = last_drill(cluster) if every else None
     if not every or (last and (SYSTEM_CLOCK.now() - last).total_seconds() <= every):
         return ()
     ago = f"the last one was {elapsed(last, SYSTEM_CLOCK.now())} ago" if last else "there was none yet"
@@ -99,6 +100,29 @@ def _drills(cluster: Cluster) -> tuple[Finding, ...]:
             message=f"a drill is overdue: {ago}, and haop.toml wants one every {elapsed_seconds(every)}",
         ),
     )  # fmt: skip
+
+
+def _told(cluster: Cluster) -> tuple[Finding, ...]:
+    """Whether anybody gets the messages that haop.toml asks for."""
+    spec = cluster.project.spec
+    if not (spec.notify or Monitoring.name in spec.sidecars) or cluster.secrets.values.get(ADDRESSES, "").split():
+        return ()
+    return (
+        Finding(
+            code="nobody-told", severity=Severity.INFO,
+            message=f"alerts reach nobody: .env has no {ADDRESSES}", hint=EXAMPLES,
+        ),
+    )  # fmt: skip
+
+
+def last_drill(cluster: Cluster) -> datetime | None:
+    """When the last drill was run; None if there was none."""
+    return _moment(report) if (report := last_report(cluster)) else None
+
+
+def last_report(cluster: Cluster) -> Path | None:
+    """The file of that drill."""
+    return max(filter(_moment, (cluster.project.state / "drills").glob("*.json")), default=None)
 
 
 def _moment(report: Path) -> datetime | None:

@@ -2,7 +2,7 @@
 
 from haop.engines.base import Note, Switch
 from haop.errors import NoPrimary
-from haop.operations import status
+from haop.operations import pooler, status
 from haop.operations.cluster import Cluster
 from haop.progress import Progress
 
@@ -22,10 +22,15 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
     return chosen
 
 
-def execute(cluster: Cluster, chosen: Switch, progress: Progress, note: Note) -> tuple[str, ...]:
+def execute(
+    cluster: Cluster, chosen: Switch, progress: Progress, note: Note, *, force: bool = False
+) -> tuple[str, ...]:
     """Switch over, and make the old primary a standby. Returns a sentence for each standby that is not streaming yet.
+
+    Clients of a pooler wait meanwhile. With `force`, transactions that last longer than that allows are ended.
 
     Raises:
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
-    return cluster.engine.switchover(chosen.new).run(progress, note)
+    with pooler.waiting_clients(cluster, note, force=force) as tell:
+        return cluster.engine.switchover(chosen.new).run(progress, tell)

@@ -9,7 +9,19 @@ from haop.control.audit import audited
 from haop.errors import HaopError, Refused
 from haop.model.health import lost
 from haop.model.service import Service, State
-from haop.operations import backup, converge, full_disk, heal, orphans, programs, render, repository_folder, status
+from haop.operations import (
+    backup,
+    converge,
+    exporter,
+    full_disk,
+    heal,
+    orphans,
+    pooler,
+    programs,
+    render,
+    repository_folder,
+    status,
+)
 from haop.operations.cluster import Cluster
 from haop.progress import Progress
 from haop.runtimes.data import KeepsData
@@ -51,6 +63,7 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
     render.write(cluster.project, cluster.stack())
     outdated = cluster.runtime.create(services, progress.step)
     repository_folder.check_on_host(cluster)
+    orphans.silence(cluster, left)
     with audited(cluster.project, "up") as outcome, full_disk.reported(cluster):
         outcome.detail = _converge(cluster, services, progress)
         if intent.read(cluster.project):
@@ -60,6 +73,8 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
             orphans.remove(cluster, left, progress)
             outcome.detail += f"; removed {', '.join(left)}"
         watch(cluster, progress)
+        pooler.prepare(cluster)
+        exporter.prepare(cluster)
         backup.discard_unplaced(cluster, progress)
         assessment = converge.restart(cluster, outdated, progress, consent)
         if not any(finding.code == converge.NEEDED for finding in assessment.findings):
@@ -111,7 +126,7 @@ def _complete_restore(cluster: Cluster) -> None:
 def watch(cluster: Cluster, progress: Progress) -> None:
     """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says."""
     project = cluster.project
-    if (pause := guard_hold.paused(project)) and pause.why == guard_hold.DOWN:
+    if guard_hold.down_since(project):
         guard_hold.resume(project)
     guard = guarding.running_guard(project)
     is_working = guard is not None and guarding.stalled(project, guard) is None

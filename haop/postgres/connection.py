@@ -29,11 +29,18 @@ class Login:
     database: str = "postgres"
     ca: Path | None = None
     session: Mapping[str, str] = field(default_factory=dict)  # for haop's own sessions; the application's has none
+    pooled: bool = False  # through PgBouncer
 
     def parameters(self) -> dict[str, Any]:
         """The libpq parameters, without host and port."""
-        asked = proof.asked(str(self.ca)) if self.ca else {"sslmode": "disable", **proof.asked(None)}
-        return {"user": self.user, "password": self.password, "dbname": self.database, **asked}
+        asked = proof.asked(str(self.ca) if self.ca else None, pooled=self.pooled)
+        return {
+            "user": self.user,
+            "password": self.password,
+            "dbname": self.database,
+            **({} if self.ca else {"sslmode": "disable"}),
+            **asked,
+        }
 
 
 class BoundedConnection(psycopg.Connection[TupleRow]):

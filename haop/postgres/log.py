@@ -16,8 +16,8 @@ _LEVEL = "|".join(sorted(ENGLISH, key=len, reverse=True))
 # A server in single-user mode, which pg_rewind starts after a crash, prints its prompt before the next entry.
 _LINE = re.compile(
     r"(?:backend> )*(?P<at>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) UTC \[\d+\] (?:(?P<code>[0-9A-Z]{5}) )?"
-    # The second form is that of older haop versions: user@database and the application.
-    rf"(?:\t(?P<client>[^\t]*)\t|(?P<former>\S+@\S+ .*?))?(?P<level>{_LEVEL}) ?: +(?P<text>.*)"
+    # The second form is that of older haop versions: user@database and the application. PgBouncer writes no colon.
+    rf"(?:\t(?P<client>[^\t]*)\t|(?P<former>\S+@\S+ .*?))?(?P<level>{_LEVEL})(?: ?:)? +(?P<text>.*)"
 )
 _BEGIN = re.compile(rb"(?:backend> )*(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) UTC \[\d+\] ")
 _MESSAGE = re.compile(rf"(?P<level>{_LEVEL}) ?: +(?P<text>.*)")

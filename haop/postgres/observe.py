@@ -6,27 +6,15 @@ from typing import Any
 from psycopg import Cursor
 from psycopg.rows import dict_row
 
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
 from haop.model.server import Archiving, Fork, Place, Role, Sender, Server, Slot
-from haop.postgres.answers import ANSWER_SECONDS
-from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.connection import BoundedConnection
 from haop.postgres.pointing import place
 from haop.postgres.queries import query
 
 
-def server(endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS) -> Server:
-    """Ask a server for its role, timeline, positions, senders and slots, over one short connection.
-
-    Raises:
-        ConnectionFailed: the server did not answer.
-    """
-    with connected(endpoint, login, answer_seconds=answer_seconds) as connection:
-        return ask(connection)
-
-
 def ask(connection: BoundedConnection) -> Server:
-    """Like `server`, over an open connection. Raises the driver's errors."""
+    """Ask a server for its role, timeline, positions, senders and slots. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         row = cursor.execute(query("node")).fetchone()
         assert row is not None

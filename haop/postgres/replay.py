@@ -40,6 +40,16 @@ def release(connection: BoundedConnection, clock: Clock = SYSTEM_CLOCK) -> int:
     return len(blocking)
 
 
+def wake(connection: BoundedConnection) -> None:
+    """End the pause between two attempts to get WAL; a reload does that.
+
+    A standby that is promoted while it tries to stream makes one more (xlogrecovery.c, "WaitForWALToBecomeAvailable").
+    """
+    connection.execute(
+        "SELECT pg_reload_conf() FROM pg_stat_get_activity(NULL) WHERE wait_event = 'RecoveryRetrieveRetryInterval'"
+    )
+
+
 def _blocking(connection: BoundedConnection) -> set[int]:
     return {pid for (pid,) in connection.execute(query("holding_replay"))}
 

@@ -230,13 +230,13 @@ class Wal:
     def _valid_page(self, content: bytes, address: int, before: _Page | None) -> _Page | None:
         """The page if its header is valid for this address (XLogReaderValidatePageHeader); else None."""
         magic, flags, timeline, at, begun_before = _PAGE.unpack_from(content)
-        page = _Page(at, content, flags, timeline, magic, begun_before)
         is_first = address % self._layout.segment == 0
         if at != address or flags & ~_FLAGS or bool(flags & _IS_LONG) != is_first or magic >> 8 != 0xD1:
             return None
         if timeline > self._layout.timeline or (before and (timeline < before.timeline or magic != before.magic)):
             return None
         cut = (self._layout.system, self._layout.segment, self._layout.page)
+        page = _Page(at, content, flags, timeline, magic, begun_before)
         return None if is_first and _LONG.unpack_from(content, _PAGE.size) != cut else page
 
 

@@ -82,9 +82,9 @@ class Runtime(Protocol):
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """Report each exit of these nodes' servers at once, with events instead of polling.
 
-        Every exit is reported once, whatever its cause; earlier exits are not. Nodes may restart, be recreated or
-        not exist yet. If the source of the events was down itself (a restart of Docker), the nodes that are not running
-        afterwards are reported. Waiting costs almost nothing.
+        Every exit is reported once, whatever its cause, and perhaps again (`told`) with the reason; earlier exits are
+        not. Nodes may restart, be recreated or not exist yet. If the source of the events was down itself (a restart of
+        Docker), the nodes that are not running afterwards are reported. Waiting costs almost nothing.
 
         Args:
             names: of the nodes.
@@ -93,6 +93,9 @@ class Runtime(Protocol):
         Raises:
             HaopError: exits cannot be observed, now or any more.
         """
+
+    def frozen(self, name: str) -> bool:
+        """Whether the kernel shows that all processes of a node are stopped; False if it cannot tell. Costs little."""
 
     def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
         """Remove what `create` has created, after all is stopped; with `volumes`, also the data of all services."""

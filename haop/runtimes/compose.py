@@ -6,6 +6,7 @@ node needs to start is in `stack/` and `.haop/secrets/`, so that it also starts 
 
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Any
 
 from haop.errors import HaopError
 from haop.model.endpoint import Endpoint
-from haop.model.service import Ending, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import ENDED, Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
 from haop.runtimes import container_logs, container_scripts, markers, secret_files
 from haop.runtimes.base import STOP_SECONDS, Step
@@ -22,6 +23,7 @@ from haop.runtimes.container_making import is_node
 from haop.runtimes.container_networks import ContainerNetworks
 from haop.runtimes.container_stack import CLUSTER, Stack
 from haop.sidecars import registry
+from haop.sidecars.monitoring import SOCKET, Monitoring
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
@@ -90,7 +92,11 @@ class ComposeRuntime:
 
     def provide(self, services: Mapping[str, Service]) -> None:
         """Write the files below `.haop/secrets` that compose.yaml mounts."""
-        secret_files.write(self.stack.project.state / "secrets", services)
+        state = self.stack.project.state
+        secret_files.write(state / "secrets", services)
+        if Monitoring.name in services and not (folder := (state / SOCKET).parent).exists():
+            folder.mkdir()
+            folder.chmod(0o755)  # whatever the umask is: its user is none of this machine
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers; running containers are not changed."""
@@ -132,7 +138,9 @@ class ComposeRuntime:
         orphans.remove(self.stack.containers, self._spec.name, name)
 
     def state(self, name: str) -> ServiceState:
-        """The state from Docker; for a stopped container also from its volume."""
+        """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
+        if is_node(name) and self.stack.fence.has_just_ended(name):
+            return self._ended(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
@@ -153,11 +161,18 @@ class ComposeRuntime:
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if not is_node(name):
             return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
+        reason = container_logs.exit_reason(state)
+        return self._ended(
+            name, ServiceState(State.STOPPED, remark=reason, image=image, intruder=intruder, problem=problem)
+        )
+
+    def _ended(self, name: str, known: ServiceState) -> ServiceState:
+        """The state of a node that does not run, with what its volume says."""
         data = self.stack.containers.size(name, self.stack.data / "PG_VERSION") is not None
-        fenced, remark = self.stack.fence.keeps_back(name), container_logs.exit_reason(state)
-        return ServiceState(
-            State.STOPPED if data else State.ABSENT, fenced, remark, image, intruder=intruder,
-            needs_rebuild=fenced and markers.needs_rebuild(word), problem=problem,
+        fenced = self.stack.fence.keeps_back(name)
+        return replace(
+            known, state=State.STOPPED if data else State.ABSENT, fenced=fenced,
+            needs_rebuild=fenced and markers.needs_rebuild(self.stack.fence.word(name)),
         )  # fmt: skip
 
     def start(self, service: Service) -> None:
@@ -217,6 +232,10 @@ class ComposeRuntime:
         from haop.docker import exits  # noqa: PLC0415 - see above
 
         return exits.exits(self.stack.containers, self._spec.name, names, until)
+
+    def frozen(self, name: str) -> bool:
+        """As `docker pause` does it."""
+        return self.stack.containers.is_frozen(name)
 
     def endings(self) -> Sequence[Ending]:
         """From the containers' last exits; Docker's events are deleted after minutes."""

@@ -32,10 +32,8 @@ class ContainerData:
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on."""
-        from haop.docker import archives  # noqa: PLC0415 - slow import, only needed to talk to Docker
-
         self._ensure_access(name)
-        return archives.pieces(self._containers, name, self._stack.data / path, offset)
+        return self._containers.pieces(name, self._stack.data / path, offset)
 
     def holds(self, name: str, path: PurePosixPath) -> bool:
         """Whether the file exists."""
@@ -49,9 +47,7 @@ class ContainerData:
 
     def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Copy the files to a folder beside the other node's data."""
-        from haop.docker import archives  # noqa: PLC0415 - slow import, only needed to talk to Docker
-
-        archives.copy(self._containers, name, [self._stack.data / file for file in files], to, self._lent)
+        self._containers.copy(name, [self._stack.data / file for file in files], to, self._lent)
         return self._lent
 
     def take_back(self, to: str) -> None:
@@ -74,9 +70,13 @@ class ContainerData:
         self._stack.making.ensure(name)
         self._stack.fence.fence(name, damaged=damaged)
 
+    def fence_dead(self, name: str) -> bool:
+        """By the kernel, where it shows the containers' processes."""
+        return self._stack.fence.fence_dead(name)
+
     def enforce(self, name: str) -> str | None:
         """Kill every container that runs PostgreSQL on the node's volume."""
-        return self._stack.fence.enforce(name) if self._containers.inspect(name) else None
+        return self._stack.fence.enforce(name) if self._containers.exists(name) else None
 
     def readmit(self, name: str, *, rebuild: bool = False) -> None:
         """Change the marker from "fenced" to "rejoin"; Docker may start the container again."""

@@ -2,6 +2,7 @@
 
 import logging
 import os
+import threading
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
@@ -26,6 +27,7 @@ class ContainerFence:
         self._room = data.with_name(f"{data.name}.fence.room")  # reserves disk space for the marker
         self._replaced = data.with_name(f"{data.name}.replaced")
         self._nodes = nodes
+        self._writing = threading.RLock()  # `fence` and `fence_dead` may run at the same time
 
     def keeps_back(self, name: str) -> bool:
         """Whether the node's marker prevents it from being the primary."""
@@ -51,9 +53,31 @@ class ContainerFence:
         """
         self._containers.set_restart(name, "no")
         self._kill(name)
-        self._mark(name, markers.fenced(self.word(name), damaged=damaged))
+        self._mark_fenced(name, damaged=damaged)
         self._seal(name)
         self._kill(name)  # a container that Docker has restarted meanwhile
+
+    def fence_dead(self, name: str) -> bool:
+        """Write the marker of a node without processes; whether it is fenced now, although Docker is still busy.
+
+        Whatever Docker starts later reads the marker. False: a process may be left, or the disk is out of reach.
+        """
+        if not self._containers.are_shown(self._peers(name)) or not self._containers.has_lost_its_first_process(name):
+            return False
+        if not self._containers.host_volume(name, self._marker):
+            return False
+        self._mark_fenced(name, damaged=False)
+        return self._is_dead(name)  # Docker may have restarted it before the marker was there
+
+    def has_just_ended(self, name: str) -> bool:
+        """Whether a node has ended a moment ago: Docker does not answer about it yet."""
+        return self._containers.has_just_ended(name, self._peers(name))
+
+    def _is_dead(self, name: str) -> bool:
+        return self._containers.shown_dead(name, self._peers(name))
+
+    def _peers(self, name: str) -> Sequence[str]:
+        return [node for node in self._nodes if node != name]
 
     def intruder(self, name: str) -> str | None:
         """The container that runs PostgreSQL on a fenced node's data; None if there is none, or no fence."""
@@ -74,7 +98,11 @@ class ContainerFence:
         """Kill any server on a fenced node's data and seal the data; returns the server, or None."""
         if not self._is_sealed(name):
             return None
+        if self._is_dead(name):
+            self._seal(name)
+            return None
         if found := self._server(name):
+            self._containers.set_restart(name, "no")  # to Docker a kill by the kernel is a crash
             self._kill(name)
         self._seal(name)
         return found
@@ -109,10 +137,16 @@ class ContainerFence:
         """Kill every container that uses the node's volume, including its own."""
         self._containers.kill_users(name)
 
+    def _mark_fenced(self, name: str, *, damaged: bool) -> None:
+        with self._writing:
+            self._mark(name, markers.fenced(self.word(name), damaged=damaged))
+
     def _mark(self, name: str, word: str) -> None:
         """Write the marker, flush it and verify it. If haop cannot flush it, `sync` in another container does."""
-        if not self._containers.write(name, self._marker, f"{word}\n", self._room):
-            self._flush([node for node in self._nodes if node != name])
+        with self._writing:
+            flushed = self._containers.write(name, self._marker, f"{word}\n", self._room)
+        if not flushed:
+            self._flush(self._peers(name))
         if self.word(name) != word:
             hint = "do not promote another node; check the volume"
             raise HaopError(f"cannot write the fence marker of {name}", hint=hint)
@@ -122,8 +156,9 @@ class ContainerFence:
         if self._containers.size(name, self._data / "PG_VERSION") is None:
             return
         try:
-            self._containers.ensure(name, self._data / seal.CONF, seal.line(name))
-            self._containers.ensure(name, self._data / seal.NOTE, seal.note(name, self._marker.name))
+            with self._writing:
+                self._containers.ensure(name, self._data / seal.CONF, seal.line(name))
+                self._containers.ensure(name, self._data / seal.NOTE, seal.note(name, self._marker.name))
         except HaopError as error:
             _LOG.warning("cannot seal the data of %s: %s", name, error.message)
 

@@ -50,10 +50,11 @@ class ContainerMaking:
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
         hashes = self._compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if container_checks.hash_of(found) != hashes.get(name)]
+        read_once = {name for name in existing if not (is_node(name) or services[name].reloads)}  # their secrets
         running = [
             name
             for name, found in existing.items()
-            if found["State"]["Running"] and (name in outdated or (not is_node(name) and self.newer(name, found)))
+            if found["State"]["Running"] and (name in outdated or (name in read_once and self.newer(name, found)))
         ]
         if images := self._missing_images() if running else ():
             with step(f"pull {', '.join(images)}") as say:  # before any container is stopped

@@ -4,13 +4,13 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
+from haop.docker.compose import Compose
 from haop.model.containers import layout
 from haop.project import ENV, Project
 from haop.runtimes.container_fence import ContainerFence
 from haop.runtimes.container_making import ContainerMaking
 
 if TYPE_CHECKING:
-    from haop.docker.compose import Compose
     from haop.docker.containers import Containers
 
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
@@ -43,10 +43,8 @@ class Stack:
         return ContainerFence(self.containers, self.data, [node.name for node in self.spec.nodes])
 
     @cached_property
-    def compose(self) -> "Compose":
+    def compose(self) -> Compose:
         """Runs `docker compose`."""
-        from haop.docker.compose import Compose  # noqa: PLC0415 - see above
-
         return Compose(self.project.stack / "compose.yaml", self.project.root / ENV)
 
     def runs(self, name: str) -> bool:

@@ -45,6 +45,13 @@ class Data(Files, Protocol):
             damaged: whether its WAL is damaged: only a rebuild can then make it a standby.
         """
 
+    def fence_dead(self, name: str) -> bool:
+        """Write the fence marker of a node that has no process any more, while `fence` still waits for the runtime.
+
+        Returns:
+            Whether the node can accept no write from now on; False if that is not certain yet: wait for `fence`.
+        """
+
     def enforce(self, name: str) -> str | None:
         """Kill any server that runs on the data of a fenced node, and make PostgreSQL refuse to start there.
 

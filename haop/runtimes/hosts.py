@@ -101,7 +101,7 @@ class HostsRuntime(BreakableHosts):
             outdated.extend(stack.create(own, say))
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
-                if changed and self.state(name).state is State.RUNNING:
+                if changed and not service.reloads and self.state(name).state is State.RUNNING:
                     stack.containers.stop(name, _GRACE_SECONDS)  # it reads its files when it starts
             for name in own.keys() & set(self._nodes_of(stack)):
                 shared_files.share(stack, self._project, name)
@@ -226,6 +226,10 @@ class HostsRuntime(BreakableHosts):
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:  # noqa: ARG002
         """Not yet: no guard runs over several hosts."""
         raise HaopError("exits over several hosts are not observed", hint="haop status")
+
+    def frozen(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+        """False: its kernel is another one."""
+        return False
 
     def endings(self) -> Sequence[Ending]:
         """From the containers' last exits, on the hosts that answer."""

@@ -29,7 +29,6 @@ from haop.runtimes import (
     os_user,
     preflight,
     processes,
-    shared_memory,
     working_directory,
 )
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Step
@@ -51,6 +50,7 @@ class LocalRuntime:
         self._state = state
         self._stack = stack
         self._folders = LocalFolders(state / "local", spec.local.user)
+        self._seen: dict[str, psutil.Process | None] = {}  # by `frozen`
 
     @cached_property
     def data(self) -> LocalData:
@@ -156,7 +156,7 @@ class LocalRuntime:
         argv, environment = self._program(service)
         if service.volume and service.volume.source:
             self._folders.give(Path(service.volume.source))
-        self._clear_lock(service.name)
+        self.data.clear_lock(service.name)
         with self._folders.log_to_append(service.name) as log:
             pid = spawn(argv, log=log, run_as=self.run_as, environment=environment, cwd=Path("/"))
         try:
@@ -238,6 +238,13 @@ class LocalRuntime:
         folders = {name: (self._folders.record(name), self._folders.data(name)) for name in names}
         return local_exits.exits(folders, self.run_as, until)
 
+    def frozen(self, name: str) -> bool:
+        """As SIGSTOP does it."""
+        process = self._seen.get(name)
+        if not process or not processes.alive(process):  # to find it takes four times as long as to look at it
+            process = self._seen[name] = self.data.process(name)
+        return process is not None and processes.all_paused(process)
+
     def psql(self) -> Path | None:
         """The psql beside the servers' programs; the system's if only the servers' user may run those."""
         found = self._installed
@@ -268,17 +275,6 @@ class LocalRuntime:
                 raise Refused(f"user '{self.run_as.name}' cannot run {found.bindir}/postgres", hint=hint) from error
             return preflight.copied(found, self._state)
         return found.bindir
-
-    def _clear_lock(self, name: str) -> None:
-        """Remove the lock file of a server that has died, after killing its remaining children.
-
-        PostgreSQL tests the old process with signal 0, and a zombie still responds. If process 1 of the system does not
-        collect zombies, that never ends.
-        """
-        self.data.end_all(name)
-        shared_memory.release(self._folders.data(name), self.run_as)  # a clone may replace this directory
-        with self.run_as.files():
-            (self._folders.data(name) / "postmaster.pid").unlink(missing_ok=True)
 
     def _await_log(self, name: str) -> None:
         """Wait briefly until the log is complete. Programs that the server has started may keep it open longer."""

@@ -7,7 +7,7 @@ import psutil
 
 from haop.errors import HaopError
 from haop.rights import RunAs
-from haop.runtimes import kept_wal, markers, processes, working_directory
+from haop.runtimes import kept_wal, markers, processes, shared_memory, working_directory
 from haop.runtimes.local_folders import LocalFolders
 
 
@@ -54,6 +54,17 @@ class LocalData:
         """The running process of a node; None if there is none."""
         return processes.find(self._folders.record(name), self._folders.data(name), self._run_as)
 
+    def clear_lock(self, name: str) -> None:
+        """Remove the lock file of a server that has died, after killing its remaining children.
+
+        PostgreSQL tests the old process with signal 0, and a zombie still responds. If process 1 of the system does not
+        collect zombies, that never ends.
+        """
+        self.end_all(name)
+        shared_memory.release(self._folders.data(name), self._run_as)  # a clone may replace this directory
+        with self._run_as.files():
+            (self._folders.data(name) / "postmaster.pid").unlink(missing_ok=True)
+
     def fence(self, name: str, *, damaged: bool = False) -> None:
         """Kill the node, write its fence marker, verify that no process uses its data directory."""
         self.end_all(name)
@@ -65,6 +76,10 @@ class LocalData:
         if self.process(name):
             hint = "do not promote another node while it is running"
             raise HaopError(f"cannot fence {name}: it is still running", hint=hint)
+
+    def fence_dead(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+        """False: `fence` waits for nothing but the kernel anyway."""
+        return False
 
     def enforce(self, name: str) -> str | None:
         """Kill servers whose working directory is the data directory of a fenced node."""

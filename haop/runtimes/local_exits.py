@@ -14,13 +14,12 @@ from typing import Protocol
 
 import psutil
 
-from haop.model.service import Exit
+from haop.model.service import ENDED, Exit
 from haop.rights import RunAs
 from haop.runtimes import processes
 
 _CHECK_SECONDS = 0.5
 _POLL_SECONDS = 0.05
-_REASON = "its process exited"
 
 
 def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading.Event) -> Iterator[Exit]:
@@ -31,9 +30,9 @@ def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading
         while not until.is_set():
             for node in watched:
                 if node.look():
-                    yield Exit(node.name, time.monotonic(), _REASON)
+                    yield Exit(node.name, time.monotonic(), ENDED)
             for name in watcher.wait(_CHECK_SECONDS):
-                yield Exit(name, time.monotonic(), _REASON)
+                yield Exit(name, time.monotonic(), ENDED)
     finally:
         watcher.close()
 

@@ -85,7 +85,8 @@ class LocalFolders:
 
     def prepare(self, service: Service) -> Path:
         """Create the folders and secrets of a service; returns its folder."""
-        home, files = self.home / service.name, {name: path.read_text() for name, path in service.files.items()}
+        home, built = self.home / service.name, service.files if service.build is None else {}  # an image's are none
+        files = {name: path.read_text() for name, path in built.items()}
         if not os.path.lexists(self.home):
             # Renamed into place only after the change of owner: others access it as the servers' user.
             temporary = self.home.with_name(f"{self.home.name}.new")

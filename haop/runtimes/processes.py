@@ -144,6 +144,17 @@ def paused(process: psutil.Process) -> bool:
     return False
 
 
+def all_paused(process: psutil.Process) -> bool:
+    """Whether a signal has stopped the process and all its children, as far as a signal can.
+
+    One that has ended stays a zombie, and one that waits for a disk stops afterwards.
+    """
+    still = {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE, psutil.STATUS_DISK_SLEEP}
+    with suppress(psutil.NoSuchProcess):
+        return paused(process) and all(child.status() in still for child in process.children())
+    return False
+
+
 def is_stopped(pid: int) -> bool:
     """Whether a signal has stopped the process with this ID; False if it does not exist."""
     try:

@@ -2,11 +2,13 @@
 
 from haop.model.sidecar import Sidecar
 from haop.sidecars.backup import Archive
+from haop.sidecars.monitoring import Monitoring
 from haop.sidecars.offsite import Offsite
+from haop.sidecars.pooler import Pooler
 from haop.sidecars.redis import Redis
 from haop.sidecars.web import Web
 
-KINDS: list[type[Sidecar]] = [Archive, Offsite, Redis, Web]
+KINDS: list[type[Sidecar]] = [Archive, Offsite, Pooler, Redis, Web, Monitoring]
 
 
 def names() -> frozenset[str]:

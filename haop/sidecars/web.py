@@ -15,6 +15,8 @@ from haop.model.service import Service
 from haop.model.sidecar import Sidecar, Surroundings
 from haop.model.table import SpecError, Table
 from haop.shipped import shipped
+from haop.sidecars.pooler import PORT as POOLER_PORT
+from haop.sidecars.pooler import Pooler
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLACEHOLDER = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))")
@@ -155,8 +157,10 @@ def _urls(around: Surroundings) -> Mapping[str, tuple[str, str, str, str]]:
     hosts = ",".join(f"{node}:5432" for node in around.nodes)
     options = f"connect_timeout=3&sslmode=verify-full&sslrootcert={_RUN}/ca.crt"
     base, login = f"{hosts}/{around.database}?{options}", ("postgresql", around.owner, "DATABASE_PASSWORD")
+    direct = f"{base}&target_session_attrs=read-write"
+    pooled = f"{Pooler.name}:{POOLER_PORT}/{around.database}?{options}&target_session_attrs=any"
     urls = {
-        "DATABASE_URL": (*login, f"{base}&target_session_attrs=read-write"),
+        "DATABASE_URL": (*login, pooled if Pooler.name in around.beside else direct),
         "DATABASE_READ_URL": (*login, f"{base}&target_session_attrs=prefer-standby"),
     }
     return urls | ({"REDIS_URL": ("redis", "", "REDIS_PASSWORD", "redis:6379/0")} if "redis" in around.beside else {})

@@ -40,9 +40,11 @@ SPEC_KEYS = {
     "cluster": {"name", "postgres", "runtime", "engine", "durability", "environment"},
     "database": {"name", "owner", "require_tls"},
     "nodes": {"name", "port"},
-    "guard": {"enabled", "salvage", "rebuild"},
+    "guard": {"enabled", "stopped_after", "salvage", "rebuild", "metrics"},
     "objectives": {"write_recovery", "read_recovery", "lost_writes"},
     "drills": {"every"},
+    "notify": set(),
+    "pooler": {"port", "size", "pause_timeout"},
 }
 # What only one runtime has. [web] is a comment: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}
@@ -60,6 +62,7 @@ RUNTIME_KEYS = {
         "offsite": OFFSITE,
         "compose": {"image", "memory", "cpus", "shm_size", "init_scripts"},
         "redis": {"enabled", "image", "port"},
+        "monitoring": {"port", "exporter"},
         "web": {"image", "build", "port", "listens_on", "command", "secrets", "environment", *PAGES},
     },
 }
@@ -163,6 +166,7 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
     if left_out:
         head, web = text.split("\n[web]", 1)
         told = tomllib.loads(f"{head}\n[web]" + re.sub(rf"^{left_out} = .*", "", web, flags=re.MULTILINE))
+        del told["notify"]  # [monitoring] sends the messages
     spec = ClusterSpec.from_toml(told, KINDS)
     assert spec.runtime == runtime
     assert ("web" in spec.sidecars) == (runtime == "compose")

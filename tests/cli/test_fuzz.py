@@ -26,10 +26,10 @@ from typer.testing import CliRunner
 from haop.cli import console
 from haop.cli.app import app
 from haop.errors import HaopError
-from haop.guard.guard import Guard
 from haop.model.spec import ClusterSpec
 from haop.operations import psql
 from haop.postgres import binaries
+from haop.runtimes import priority
 from haop.runtimes.compose import ComposeRuntime
 from haop.runtimes.local import LocalRuntime
 from haop.sidecars.registry import KINDS
@@ -87,15 +87,15 @@ def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> 
         done = CliRunner().invoke(app, ["init", str(root), "--runtime", runtime, "--first-port", "20100"])
         assert done.exit_code == 0, done.output
         toml = re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", (root / "haop.toml").read_text(), flags=re.MULTILINE)
-        # [web] has an image or a build; the servers' user and programs are those of this machine.
-        toml = re.sub(r"^(build|user|bindir|init_scripts) = .*\n", "", toml, flags=re.MULTILINE)
+        # [web] has an image or a build, [monitoring] excludes [notify]; user and programs are those of this machine.
+        toml = re.sub(r"^((build|user|bindir|init_scripts) = |\[notify\]).*\n", "", toml, flags=re.MULTILINE)
         ClusterSpec.from_toml(tomllib.loads(toml), KINDS)
         found[runtime] = Project(root, toml, (root / ".env").read_text())
     for runtime_class in (LocalRuntime, ComposeRuntime):
         for method in ("create", "start"):
             monkeypatch.setattr(runtime_class, method, starts_nothing)
     monkeypatch.setattr(time, "sleep", interrupted)
-    monkeypatch.setattr(Guard, "run", starts_nothing)
+    monkeypatch.setattr(priority, "raised", starts_nothing)  # the first step of a guard
     monkeypatch.setattr(console, "start_following", lambda: None)  # what the runner reads has no descriptor
     # psql's arguments are psql's.
     monkeypatch.setattr(psql, "hand_over", lambda *_arguments, **_words: 2)

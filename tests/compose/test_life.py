@@ -12,6 +12,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from itertools import permutations, product
 from pathlib import Path
 
@@ -461,12 +462,17 @@ def test_every_volume_has_a_name_and_is_mounted_where_the_image_wants_it(folder:
         assert data == {15: f"{mount}/pgdata", 18: f"{mount}/18/docker"}[major]
 
 
+def has_arrived(cluster: Cluster, table: str) -> bool:
+    return support.sql(cluster, "db2", f"SELECT to_regclass('{table}') IS NOT NULL") == [(True,)]
+
+
 def test_two_clusters_live_side_by_side(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
         assert one.project.spec.name != two.project.spec.name
         for cluster in (one, two):
             support.sql(cluster, "db1", f"CREATE TABLE kept AS SELECT '{cluster.project.spec.name}' AS name")
         for cluster in (one, two):
+            wait_until(partial(has_arrived, cluster, "kept"), deadline=30, waiting_for="the standby")
             assert support.sql(cluster, "db2", "SELECT name FROM kept") == [(cluster.project.spec.name,)]
             system = {node.server.system_identifier for node in cluster.engine.observe().reachable}
             assert len(system) == 1

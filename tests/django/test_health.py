@@ -36,7 +36,7 @@ SERVER = {
         "position": {"type": ["integer", "null"]}, "lag_bytes": {"type": ["integer", "null"], "minimum": 0},
         "lag_seconds": {"type": ["number", "null"], "minimum": 0},
         "latency_ms": {"type": ["number", "null"], "minimum": 0}, "error": {"type": ["string", "null"]},
-        "full": {"type": "boolean"},
+        "started_at": {"type": ["string", "null"]}, "full": {"type": "boolean"},
     },
 }  # fmt: skip
 ROUTE = {

@@ -121,6 +121,7 @@ def check(environment: Mapping[str, Any], *arguments: str) -> str:
 
 
 ONE_HOST = {"HOST": "db1", "PORT": "5432"}
+POOLER: Mapping[str, Any] = {**ONE_HOST, "OPTIONS": {"target_session_attrs": "any"}}
 
 
 @pytest.mark.parametrize(
@@ -134,6 +135,9 @@ ONE_HOST = {"HOST": "db1", "PORT": "5432"}
         ({"TRIAL_DATABASES": {"ATOMIC_REQUESTS": True}}, "haop.W004"),
         ({"TRIAL_DATABASES": {"ENGINE": "django.db.backends.postgresql"}}, "haop.E002"),
         ({"TRIAL_DATABASES": {"OPTIONS": {"target_session_attrs": "any"}}}, "haop.E003"),
+        ({"TRIAL_DATABASES": POOLER}, "haop.E005"),
+        ({"TRIAL_DATABASES": {**POOLER, "DISABLE_SERVER_SIDE_CURSORS": True}}, "System check identified no issues"),
+        ({"TRIAL_DATABASES": {**POOLER, "OPTIONS": {**POOLER["OPTIONS"], "pool": True}}}, "haop.W008"),
         ({"TRIAL_SETTINGS": {"DATABASES": {"default": {"ENGINE": "haop.django.postgresql", "NAME": "x"}}}},
          "haop.E001"),
     ],

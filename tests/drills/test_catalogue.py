@@ -30,8 +30,11 @@ STAYS = {
 # What tests/hosts runs.
 OVER_HOSTS = {"host-down", "etcd-member", "etcd-majority", "partition-peers", "partition-one-way"}
 # What containers of one machine cannot run: what needs several; and those that Patroni runs there have no guard and no
-# network of their own.
-IMPOSSIBLE = {"compose": OVER_HOSTS, "hosts": OVER_HOSTS | {"guard-killed", "partition", "partition-standby"}}
+# network of their own. Here is no backup to restore.
+IMPOSSIBLE = {
+    "compose": OVER_HOSTS | {"restore"},
+    "hosts": OVER_HOSTS | {"restore", "guard-killed", "partition", "partition-standby"},
+}
 # Clients lose no connection.
 UNNOTICED = {"null", "slow-network", "etcd-majority"}
 

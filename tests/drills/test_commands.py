@@ -9,14 +9,19 @@ import pytest
 from haop.control import intent
 from haop.drills import precautions
 from haop.operations.cluster import Cluster
+from haop.project import load
 from tests import support
 from tests.conftest import Haop
 
 
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
-    with support.folder() as folder, support.running(support.make_project(folder / "shop", guard=True)) as cluster:
-        yield cluster
+    """Its guard replaces no primary that is stopped for a second: a drill ends that."""
+    with support.folder() as folder:
+        config = support.make_project(folder / "shop", guard=True).project.root / "haop.toml"
+        config.write_text(config.read_text().replace('# stopped_after = "0.5s"', 'stopped_after = "10s"'))
+        with support.running(Cluster.of(load(config.parent))) as cluster:
+            yield cluster
 
 
 def command(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, str, str]:

@@ -8,12 +8,16 @@ import shutil
 import ssl
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
+from haop.clock import moment
+from haop.control import guard_hold
 from haop.engines.patroni.engine import PatroniEngine
 from haop.model.health import Health
 from haop.model.server import Role
@@ -62,6 +66,37 @@ def test_up_starts_again_what_a_killed_command_stops_meanwhile(shop: Cluster, st
     progress = support.Stopping(shop, step)
     assert up(shop, progress).health is Health.HEALTHY
     assert progress.stopped
+
+
+def test_who_was_primary_last_is_so_again_and_nothing_is_lost(shop: Cluster) -> None:
+    """`haop down` was killed: the standbys have stopped, the primary is just about to.
+
+    Patroni would promote a standby that lacks the last writes.
+    """
+    primary = support.primary_of(shop)
+    guard_hold.pause(shop.project, None, guard_hold.DOWN)
+    for node in shop.project.spec.nodes:
+        if node.name != primary:
+            shop.runtime.stop(node.name)
+    support.sql(shop, primary, "CREATE TABLE late AS SELECT 1 AS n")
+    progress = support.Stopping(shop, "start db", primary)
+    assert up(shop, progress).health is Health.HEALTHY
+    assert progress.stopped
+    assert support.sql(shop, primary, "SELECT n FROM late") == [(1,)]
+    assert support.primary_of(shop) == primary
+
+
+def test_a_down_of_long_ago_stops_no_primary_that_another_operator_has_started(
+    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now, primary = moment(), support.primary_of(shop)
+    with monkeypatch.context() as then:
+        then.setattr(guard_hold, "moment", lambda: replace(now, wall=now.wall - timedelta(days=1)))
+        guard_hold.pause(shop.project, None, guard_hold.DOWN)
+    started = support.sql(shop, primary, "SELECT pg_postmaster_start_time()")
+    shop.runtime.stop(support.standby_of(shop))
+    assert up(shop, support.Quiet()).health is Health.HEALTHY
+    assert support.sql(shop, primary, "SELECT pg_postmaster_start_time()") == started
 
 
 def test_the_standbys_replay_what_the_primary_writes(haop: Haop, shop: Cluster) -> None:
@@ -233,7 +268,8 @@ def test_a_node_that_haop_toml_no_longer_names_is_removed(haop: Haop, shop: Clus
     done = haop("-C", root, "up", "--yes", "--prune")
     assert done.code == 0, done.err
     assert len(containers(shop)) == 4
-    assert Cluster.of(load(shop.project.root)).engine.observe().slot("db3") is None, "it would keep WAL for ever"
+    two = Cluster.of(load(shop.project.root))  # Patroni makes the slot again until etcd forgets its member
+    wait_until(lambda: not two.engine.observe().slot("db3"), deadline=60, pause=0.5, waiting_for="the end of its slot")
     config.write_text(before)
     assert haop("-C", root, "up", "--yes").code == 0
     support.await_health(shop)

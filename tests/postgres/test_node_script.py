@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, rejoin, restart
@@ -234,6 +234,22 @@ def test_a_rewind_that_was_killed_before_it_changed_anything_is_tried_again(shop
     runtime._bindir = real
     assert rejoin.execute(shop, old, silent).startswith("rewind: diverged at 0/")
     shutil.rmtree(hanging)
+
+
+def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake: no disk fails on demand."""
+    old, failing = support.primary_of(shop), shop.project.state / "failing"
+    shop.runtime.kill(old)
+    support.promote_without_salvage(shop)
+    failing.mkdir(mode=0o755)
+    (failing / "sync").write_text('#!/bin/sh\nif [ "$1" ]; then echo Input/output error >&2; exit 1; fi\n')
+    (failing / "sync").chmod(0o755)
+    with monkeypatch.context() as meanwhile:
+        meanwhile.setenv("PATH", str(failing), prepend=":")
+        with pytest.raises(HaopError, match="cannot flush the rewound data: Input/output error"):
+            rejoin.execute(shop, old, silent)
+    assert shop.runtime.state(old).needs_rebuild
+    support.set_aside(shop, old)
 
 
 @pytest.mark.parametrize("how", ["by itself", "by up"])

@@ -78,8 +78,10 @@ def test_where_only_a_rebuild_helps_everybody_says_so_and_the_data_stay_whole(sh
     grant = "EXECUTE ON FUNCTION pg_read_binary_file(text, bigint, bigint, boolean)"
     role = support.sql(shop, new, "SELECT rolname FROM pg_roles WHERE rolname LIKE '%rewind%'")[0][0]
     support.sql(shop, new, f"REVOKE {grant} FROM {role}")
-    with pytest.raises(HaopError, match=f"haop rebuild {old}"):
+    with pytest.raises(HaopError) as refusal:
         rejoin.execute(shop, old, silent)
+    # Docker may have the last line of its log, with the same advice, only a moment later.
+    assert f"haop rebuild {old}" in (refusal.value.hint or "")
     found = next(f for f in status.observe(shop).findings if f.node == old and f.code == "fenced")
     assert f"haop rebuild {old}" in (found.hint or "")
     with pytest.raises(Refused) as refused:

@@ -352,11 +352,13 @@ def test_a_failover_that_was_killed_after_salvage_is_completed_by_the_next(shop:
     ended = subprocess.run([sys.executable, "-c", KILLED, str(shop.project.root)], check=False, timeout=120)
     assert ended.returncode == -signal.SIGKILL
     assert shop.runtime.state(old).fenced
-    assert restore_command(shop, standby) != ""
+    overridden = "SELECT name FROM pg_file_settings WHERE name LIKE '%restore_command'"
+    assert support.sql(shop, standby, overridden)
     assert shop.engine.observe().primaries == ()
     done = failover.execute(shop, None, quiet)
     assert done.node == standby
     assert all(found.complete for found in done.salvaged)
+    assert not support.sql(shop, standby, overridden)
     assert paid(shop, standby) == (ROWS + 1, ROWS + 1)
     assert restore_command(shop, standby) == ""
     assert lent(shop, standby) == ""

@@ -18,6 +18,7 @@ from haop.model.spec import node_image
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.postgres import observe
 from haop.postgres.accounts import Accounts
+from haop.postgres.connection import connected
 from haop.progress import Progress
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime
@@ -49,7 +50,8 @@ class Single:
     def _node(self, name: str) -> NodeStatus:
         place, service = self.runtime.endpoint(name), self.runtime.state(name)
         try:
-            server = observe.server(place, replace(self.accounts.admin, ca=None))
+            with connected(place, replace(self.accounts.admin, ca=None)) as session:
+                server = observe.ask(session)
         except ConnectionFailed as error:
             return Unreachable(name=name, endpoint=place, service=service, reason=error.message)
         return Reachable(name=name, endpoint=place, service=service, server=server)

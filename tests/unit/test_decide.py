@@ -72,6 +72,11 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
 
     # The primary's process has ended: no need to wait.
     row("primary killed", (*HEALTHY, KILLED), 100.3, FailOver("db1", "exit code 137", candidate_verified=True)),
+    row("primary stopped, as `docker pause` does it: no need for more probes",
+        (*HEALTHY, *missed(100.6, kind=NoAnswer.STOPPED)), 100.6,
+        FailOver("db1", "all its processes are stopped", candidate_verified=True)),
+    row("the same, and it goes on and answers",
+        (*HEALTHY, *missed(100.6, kind=NoAnswer.STOPPED), primary("db1", 100.7)), 100.8, None),
     row("primary killed, and no standby streamed: only its data are complete", (*ALONE, *KILLED_AND_SEEN), 101.3,
         BringBack("db1", "exit code 137; no streaming standby to promote")),
     row("the same, but within a second, in which the runtime may restart it", (*ALONE, *KILLED_AND_SEEN), 101.1, None),

@@ -97,7 +97,7 @@ def well(runtime: str) -> Facts:
         health=("CMD", "sh", "/etc/haop/health.sh"), published=("127.0.0.1:5432",), leaking=(), outdated=False,
         memory_bytes=0, mounts=(MountSeen(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
     )  # fmt: skip
-    place = PlaceSeen(filesystem="/dev/vda", free_bytes=50 * GB, mode=0o700, owned=True)
+    place = PlaceSeen(filesystem="/dev/vda", free_bytes=50 * GB, size_bytes=100 * GB, mode=0o700, owned=True)
     status = cluster(primary("db1"), standby("db2"))
     services = [*spec.sidecars, "db1", "db2"] if runtime == "compose" else []
     return Facts(
@@ -322,6 +322,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
      "cannot connect to port 2380 of etcd-h1: timed out"),
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
+    ("pooler-old", lambda facts: replace(facts, pooler="1.18.0-1"), W, None, "PgBouncer 1.18.0-1 lacks"),
     ("certificate-ends", ending("db1", 30), W, None, "of db1 ends on"),
     ("certificate-ends", ending("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
     ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),
@@ -393,7 +394,7 @@ def blind(facts: Facts) -> Facts:
     everywhere: Mapping[str, Gap] = dict.fromkeys(("db1", "db2"), gap)
     return replace(
         facts, secrets=SECRETS, assessment=gap, servers=everywhere, places=everywhere, stale_primaries={}, orphans=gap,
-        certificates=everywhere,
+        certificates=everywhere, pooler=gap,
         containers=dict.fromkeys(facts.containers, gap),
         project=replace(facts.project, leaks=gap, stack=gap, git=gap, refusal=gap),
     )  # fmt: skip

@@ -253,14 +253,15 @@ def test_what_lies_beyond_damage_is_seen(
     server, positions = killed
     layout = server.layout()
     last = server.waldump_ends(server.data / "pg_wal", positions[0])
+    newest = last.position // SEGMENT * SEGMENT  # what follows damage there may be damaged with it
     with support.folder() as folder:
         wal = folder / "wal"
         shutil.copytree(server.data / "pg_wal", wal)
         for path in (wal, *wal.iterdir()):
             path.chmod(0o755)
         for _ in range(2):
-            start = random.choice(positions[:-12])
-            where = random.randrange(start.position, positions[-8].position) // PAGE * PAGE
+            start = random.choice([at for at in positions[:-12] if at.position < newest])
+            where = random.randrange(start.position, newest) // PAGE * PAGE
             path = wal / layout.name(where // SEGMENT)
             content = path.read_bytes()
             path.unlink()

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom
 from haop.model.finding import Finding
+from haop.sidecars.pooler import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."
 _GONE = "A standby whose WAL was removed can never catch up."
@@ -24,6 +25,7 @@ _LOCKED_OUT = (
     "A healthy server may still refuse the application: ALTER ROLE and ALTER DATABASE take effect at the next login "
     "(PostgreSQL's manual, 'ALTER ROLE')."
 )
+_POOLED = "A pooler that runs may be paused, refuse the application, or lead to a standby."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
@@ -56,6 +58,12 @@ def _node_gaps(facts: Facts) -> Iterator[Gap]:
 
 def _role_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.role_gaps()
+
+
+def _pooler_gaps(facts: Facts) -> Iterator[Gap]:
+    yield from _status_gaps(facts)
+    if facts.spec.places and poolers(facts.spec.sidecars):
+        yield Gap("over several hosts each pooler answers only on its own host")
 
 
 def _primary_gaps(facts: Facts) -> Iterator[Gap]:
@@ -92,6 +100,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("application-refused", "the application can connect", _LOCKED_OUT, _primary_gaps),
     _check("application-read-only", "the application can write", _LOCKED_OUT, _primary_gaps),
     _check("role-hindered", "haop's own roles can connect", _LOCKED_OUT, _primary_gaps),
+    _check("pooler-refused", "the application can write through the pooler", _POOLED, _pooler_gaps),
     _check("fenced", "no node is fenced", _SECOND_PRIMARY),
     _check("fence-broken", "no server is running on the data of a fenced node", _SECOND_PRIMARY),
     _check(
@@ -107,6 +116,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
         "While the guard is stopped or hangs, there is no automatic failover.",
     ),
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
+    _check("nobody-told", "somebody gets the alerts", "An alert that reaches nobody is none."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),
     _check("folder-lost", "the files of all running nodes exist", _FOLDER, _status_gaps),
     _check("foreign-node", "all nodes belong to one cluster", _STRANGE, _node_gaps),

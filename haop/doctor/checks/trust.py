@@ -1,5 +1,6 @@
 """Checks of excessive rights, on the project's folder and in the database; and of certificates."""
 
+import re
 from collections.abc import Iterator
 from datetime import timedelta
 
@@ -8,6 +9,8 @@ from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
 
 _CODE = "The files in a project's folder decide what haop runs, and as which user."
+_SAFE_POOLER = (1, 26, 1)
+_PATCHED_POOLERS = {"12": 2}  # the release of Debian, and the first of its updates that has the fix
 _SOON = timedelta(days=90)
 _PATH = (
     "A superuser runs the first function that the search_path finds, with all rights (PostgreSQL's manual, "
@@ -131,6 +134,27 @@ def certificate_ends(facts: Facts) -> Results:
             yield warning(f"the certificate of {name} ends on {end:%Y-%m-%d}", hint="renew it: haop up")
 
 
+@checking(
+    Group.SERVERS,
+    code="pooler-old",
+    title="PgBouncer has its security fixes",
+    why="PgBouncer 1.17 to 1.26.0 lets a client log in as another role (CVE-2026-107350).",
+)
+def pooler_old(facts: Facts) -> Results:
+    """A PgBouncer before 1.26.1, unless it is a security update of a distribution."""
+    if isinstance(facts.pooler, Gap):
+        yield facts.pooler
+        return
+    numbers = tuple(map(int, re.findall(r"\d+", facts.pooler)[:3]))
+    update = re.search(r"\+deb(\d+)u(\d+)$", facts.pooler)
+    patched = update is not None and int(update[2]) >= _PATCHED_POOLERS.get(update[1], 1000)
+    if numbers and numbers < _SAFE_POOLER and not patched:
+        yield warning(
+            f"PgBouncer {facts.pooler} lacks security fixes",
+            hint="install 1.26.1 or newer, as from apt.postgresql.org; or the security update of your distribution",
+        )
+
+
 TRUST: tuple[Check[Facts], ...] = (
     folder_writable,
     link_among_data,
@@ -139,4 +163,5 @@ TRUST: tuple[Check[Facts], ...] = (
     definer_open,
     engine_lets_in,
     certificate_ends,
+    pooler_old,
 )

@@ -47,7 +47,9 @@ class Drill(ABC):
         found = stage.cluster.runtime.state(stage.target)
         if found.problem is Problem.CUT_OFF:
             return f"is {found.problem}"
-        return None if found.state is State.RUNNING else f"is {found.state}"  # a guard may have ended one that hung
+        if found.state is State.RUNNING:
+            return "was fenced, and runs again" if stage.was_fenced() else None
+        return f"is {found.state}"  # a guard may have ended one that hung
 
     def react(self, stage: Stage) -> None:
         """Wait for the cluster's reaction, or do what the drill is about."""

@@ -4,6 +4,7 @@ from haop.control import guard_hold
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
+from haop.operations import pooler
 from haop.progress import UNSEEN
 
 
@@ -22,8 +23,11 @@ class RollingRestart(Drill):
 
     def react(self, stage: Stage) -> None:
         """Restart; the guard is idle meanwhile."""
-        with guard_hold.hold(stage.cluster.project, f"drill {self.name}"):
-            stage.cluster.engine.restart(UNSEEN, rolling=True)
+        with (
+            guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
+            pooler.waiting_clients(stage.cluster) as note,
+        ):
+            stage.cluster.engine.restart(UNSEEN, rolling=True, note=note)
 
 
 DRILL = RollingRestart()

@@ -4,6 +4,7 @@ from haop.control import guard_hold
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
+from haop.operations import pooler
 from haop.progress import UNSEEN
 
 
@@ -22,8 +23,11 @@ class Switchover(Drill):
 
     def react(self, stage: Stage) -> None:
         """Switch over; the guard is idle meanwhile."""
-        with guard_hold.hold(stage.cluster.project, f"drill {self.name}"):
-            stage.cluster.engine.switchover(None).run(UNSEEN, stage.note)
+        with (
+            guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
+            pooler.waiting_clients(stage.cluster, stage.note) as note,
+        ):
+            stage.cluster.engine.switchover(None).run(UNSEEN, note)
 
 
 DRILL = Switchover()

@@ -3,12 +3,13 @@
 import time
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import restoring, shared_settings, voting
+from haop.engines.patroni import last_primary, restoring, shared_settings, voting
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import HaopError, NoPrimary
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary
 from haop.model.service import Kind, Service, State
 from haop.model.status import Unreachable
 from haop.postgres import settings
@@ -17,6 +18,7 @@ from haop.runtimes.base import Machines
 from haop.waiting import wait_until
 
 _ETCD_SECONDS, _LEADER_SECONDS, _REFUSED_SECONDS = 60.0, 300.0, 15.0
+_FIRST_SECONDS = 30.0
 
 
 class Converging:
@@ -39,7 +41,8 @@ class Converging:
             raise HaopError("etcd has lost its majority again", hint="haop status; on each host: docker logs")
         shared_settings.require_unsealed(self._nodes)
         restoring.complete(self._nodes)
-        started = self.start(Kind.NODE)
+        first = self._start_last_primary()
+        started = (*first, *self.start(Kind.NODE))
         with self._progress.step("wait for a primary"):
             wait_until(self.primary, deadline=_LEADER_SECONDS, pause=0.1, waiting_for="Patroni to choose a primary",
                        hint="haop logs")  # fmt: skip
@@ -60,6 +63,15 @@ class Converging:
                 hint="haop status; on its host: docker logs",
             )
         return started
+
+    def _start_last_primary(self) -> tuple[str, ...]:
+        """If nobody is primary, first start who was it last. Where that one fails, Patroni chooses among the others."""
+        if not (name := last_primary.due(self._nodes)):
+            return ()
+        with self._progress.step(f"start {name}, the last primary"), suppress(DeadlineExceeded, NoPrimary):
+            self._start(name)
+            wait_until(self.primary, deadline=_FIRST_SECONDS, pause=0.1, waiting_for=f"{name} to be primary again")
+        return (name,)
 
     def start(self, kind: Kind, but: Collection[str] = ()) -> tuple[str, ...]:
         """Start the services of that kind that do not run, at the same time; returns them."""

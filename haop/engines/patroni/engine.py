@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from haop.control.audit import record
 from haop.engines import verifying
+from haop.engines.base import Note, ignored
 from haop.engines.patroni import converging, moves, replacing, restarting, restoring, shared_settings, troubles, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, Refused
@@ -69,10 +70,10 @@ class PatroniEngine(PatroniNodes):
 
     def restart(
         self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (),
+        outdated: Collection[str] = (), note: Note = ignored,
     ) -> None:  # fmt: skip
         """The standbys first; the primary in place, or as a standby after a switchover."""
-        restarting.restart(self, progress, nodes, rolling=rolling, outdated=outdated)
+        restarting.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
 
     def switchover(self, to: str | None) -> moves.Switchover:
         """To `to`, or to the standby that has replayed the most WAL."""

@@ -39,6 +39,7 @@ class Switchover:
         with audited(nodes.project, "switchover", node=plan.new) as outcome:
             outcome.detail = str(plan)
             with progress.step(f"Patroni moves the primary from {plan.old} to {plan.new}"):
+                note("stopping", plan.old)
                 nodes.request(plan.old, "/switchover", {"leader": plan.old, "candidate": plan.new})
                 await_primary(nodes, plan.new)
                 note("promoted", plan.new)

@@ -1,8 +1,8 @@
 """Restarts that an operator asks Patroni for."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 
-from haop.engines.base import REJOIN_SECONDS, ignored
+from haop.engines.base import REJOIN_SECONDS, Note
 from haop.engines.patroni import shared_settings
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.moves import Switchover, await_primary
@@ -24,8 +24,9 @@ def pending(nodes: PatroniNodes, outdated: Collection[str] = ()) -> Restarts:
 
 
 def restart(
-    nodes: PatroniNodes, progress: Progress, only: frozenset[str] | None, *, rolling: bool, outdated: Collection[str]
-) -> None:
+    nodes: PatroniNodes, progress: Progress, only: frozenset[str] | None, *, rolling: bool, outdated: Collection[str],
+    note: Note,
+) -> None:  # fmt: skip
     """Restart the standbys, then the primary: in place, or after a switchover.
 
     Raises:
@@ -39,25 +40,29 @@ def restart(
     names = [node.name for node in nodes.spec.nodes if only is None or node.name in only]
     changes = pending(nodes, outdated)
     if rolling or not changes.primary_first(frozenset(names)):
-        _each(nodes, progress, sorted(names, key=lambda name: name == primary), rolling=rolling, outdated=outdated)
+        switch = (lambda: Switchover(nodes, None).run(progress, note)) if rolling else None
+        _each(nodes, progress, sorted(names, key=lambda name: name == primary), switch, outdated, note=note)
     if changes.lowers:  # a standby keeps the primary's higher value until the primary is lowered
-        _each(nodes, progress, sorted(names, key=lambda name: name != primary_of(nodes)), rolling=False, outdated=())
+        _each(nodes, progress, sorted(names, key=lambda name: name != primary_of(nodes)), None, (), note=note)
 
 
 def _each(
-    nodes: PatroniNodes, progress: Progress, names: Iterable[str], *, rolling: bool, outdated: Collection[str]
-) -> None:
-    """Restart them one after the other; the primary after a switchover, if that is wanted."""
+    nodes: PatroniNodes, progress: Progress, names: Iterable[str], switch: Callable[[], object] | None,
+    outdated: Collection[str], *, note: Note,
+) -> None:  # fmt: skip
+    """Restart them one after the other; the primary after a switchover, or in place."""
     primary = primary_of(nodes)
     for name in names:
-        if name == primary and rolling:
-            Switchover(nodes, None).run(progress, ignored)
+        if name == primary and switch:
+            switch()
         with progress.step(f"restart {name}"):
+            if name == primary and not switch:
+                note("stopping", name)
             if name in outdated:
                 _recreate(nodes, name, progress)
             else:
                 _request(nodes, name)
-            if name == primary and not rolling:
+            if name == primary and not switch:
                 await_primary(nodes, name)
             else:
                 nodes.await_streaming(frozenset({name}), REJOIN_SECONDS, hurry=True)

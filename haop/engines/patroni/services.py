@@ -8,20 +8,24 @@ from typing import Any
 
 from haop import certificates, rendering
 from haop.model.containers import layout
+from haop.model.derived import METRICS, derived_password
 from haop.model.endpoint import Endpoint
 from haop.model.hosts import PACES, PROXY, VOTER, WATCHER, HostSpec
 from haop.model.service import Kind, Service, Volume
 from haop.model.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.patroni import rest
+from haop.postgres import queries
 from haop.project import Secrets
 from haop.shipped import shipped
+from haop.sidecars.backup import Archive
+from haop.sidecars.monitoring import GATHERED, Monitoring
 
 ETCD_IMAGE = "gcr.io/etcd-development/etcd:v3.6.14"
 _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_BUILT = ("Dockerfile", "requirements.txt", "fault.py", "watch.py")
+_BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "watch.py")
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 SHARED = {
     "max_connections": "100", "max_locks_per_transaction": "64", "max_prepared_transactions": "0",
@@ -41,8 +45,10 @@ def services(spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | 
     """
     assert spec.places
     voters = {f"{VOTER}{name}": _voter(spec, spec.places.host(name), tls) for name in spec.places.voters}
-    with_nodes = dict.fromkeys(spec.host_of(node.name) for node in spec.nodes) if spec.places.watch else ()
-    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), tls) for name in with_nodes}
+    measured = {Monitoring.name, Archive.name} if Monitoring.name in spec.sidecars else set()
+    watched = [*(node.name for node in spec.nodes), *(measured & spec.sidecars.keys())]
+    on = dict.fromkeys(map(spec.host_of, watched)) if spec.places.watch else ()
+    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), secrets, tls) for name in on}
     proxied = spec.places.hosts if spec.places.proxy else ()
     return {
         **voters,
@@ -73,6 +79,8 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "check_timeline": True,
         "primary_start_timeout": 30,
         "primary_stop_timeout": 30,
+        # "slots" names all that are needed; Patroni would keep that of a removed node, and its WAL, for half an hour.
+        "member_slots_ttl": 0,
         "slots": {name: {"type": "physical"} for name in (*map(slot_of, (*names, *spec.places.followers)), *archives)},
         "postgresql": {
             "use_pg_rewind": True,
@@ -152,7 +160,7 @@ def _image(spec: ClusterSpec) -> dict[str, Any]:
     }
 
 
-def _watcher(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
+def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> Service:
     assert spec.places
     places, name = spec.places, f"{WATCHER}{host.name}"
     settings = {
@@ -160,6 +168,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         "nodes": [node.name for node in spec.nodes if spec.host_of(node.name) == host.name],
         "etcd": [f"https://{places.host(voter).address}:{places.etcd_port}" for voter in places.voters],
         "key": f"/haop/{spec.name}/leader",
+        **_metrics(spec, host, secrets),
     }
     files = {"watch.json": json.dumps(settings, indent=1), **_certificate(tls, name, host.address)}
     return Service(
@@ -167,6 +176,34 @@ def _watcher(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         secrets={PurePosixPath(path): text for path, text in files.items()}, port=0, listens_on=0,
         folders={host.socket: "/var/run/docker.sock"},
     )  # fmt: skip
+
+
+def _metrics(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
+    """What compose/patroni/metrics.py needs, if there is a Prometheus."""
+    if not isinstance(monitoring := spec.sidecars.get(Monitoring.name), Monitoring):
+        return {}
+    assert spec.places
+    archive = spec.sidecars.get(Archive.name)
+    settings: dict[str, Any] = {
+        "folder": f"/haop-metrics/{spec.name}/",
+        "nodes": {node.name: node.port for node in spec.nodes if spec.host_of(node.name) == host.name},
+        "query": queries.together(
+            vitals="vitals", checkpoints=queries.checkpoints(spec.postgres), slots="slots", archiver="archiver"
+        ),
+        "archive": Archive.name if archive and spec.host_of(Archive.name) == host.name else None,
+        "scheduled": isinstance(archive, Archive) and bool(archive.times),
+    }
+    if spec.host_of(Monitoring.name) == host.name:
+        places = {node.name: spec.places.host(spec.host_of(node.name)).address for node in spec.nodes}
+        measured = [*places, *({Archive.name} & spec.sidecars.keys())]
+        settings |= {
+            "port": monitoring.port + GATHERED,
+            "secret": derived_password(secrets.postgres_password, METRICS),
+            "rest": {node.name: f"https://{places[node.name]}:{rest.port_of(node)}" for node in spec.nodes},
+            "watchers": {name: f"{WATCHER}{spec.host_of(name)}" for name in measured},
+            "sync": spec.durability is Durability.SYNC,
+        }
+    return {"metrics": settings}
 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:

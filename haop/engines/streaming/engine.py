@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, nullcontext
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold
 from haop.engines import verifying
-from haop.engines.base import Note, Rejoining
+from haop.engines.base import Note, Rejoining, ignored
 from haop.engines.streaming import (
     converging,
     discarded_wal,
@@ -66,17 +66,17 @@ class StreamingEngine(Members):
 
     def restart(
         self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (),
+        outdated: Collection[str] = (), note: Note = ignored,
     ) -> None:  # fmt: skip
         """In an order in which no standby ever has a lower setting than its primary."""
         waiting = self.pending(outdated)
         if rolling:
-            restarting.rolling(self, progress, waiting, nodes)
+            restarting.rolling(self, progress, waiting, nodes, note)
         elif nodes is None:
-            restarting.all_in_place(self, progress)
+            restarting.all_in_place(self, progress, note)
         else:
             for node in sorted(nodes):
-                restarting.in_place(self, node, progress)
+                restarting.in_place(self, node, progress, note)
 
     def switchover(self, to: str | None) -> Switchover:
         """To `to`, or to the standby that has replayed the most WAL."""

@@ -1,14 +1,14 @@
 """Replace a failed primary: fence, salvage, promote, in this order."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
 from haop.control.audit import record
 from haop.engines.base import Note, Promotion, ignored
 from haop.engines.salvaged import ARCHIVED, Salvage
-from haop.engines.streaming import reinstating, unconfirmed
+from haop.engines.streaming import fences, reinstating, unconfirmed
 from haop.engines.streaming.archived import ArchivedWal
 from haop.engines.streaming.candidate import candidate, ready_sooner
 from haop.engines.streaming.members import Members
@@ -19,7 +19,7 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.connection import BoundedConnection
 from haop.progress import Progress
 
 
@@ -60,7 +60,7 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
         return Promotion(to, (), reinstated=True)
     chosen = candidate(status, to)
     # Fence everything that is not a standby for certain: a primary whose data were deleted may still be running.
-    fence = tuple(name for name in _unfenced(status) if members.role_on_disk(name) is not Role.STANDBY)
+    fence = tuple(name for name in _unfenced(status) if members.role_of_data(name) is not Role.STANDBY)
     fence += tuple(node.name for node in status.fence_broken)
     if policy.accept_loss or (policy.salvage and (fence or _fenced_primaries(members, status) or policy.archived)):
         free = policy.salvage and to is None
@@ -104,16 +104,20 @@ class Failover:
             HaopError: no standby was promoted; the message says whether the primary is fenced.
         """
         self._note = note
+        with self._members.sessions.kept():
+            return self._run()
+
+    def _run(self) -> Promotion:
         members, status = self._members, self._members.observe(self._silent)
         planned = plan(members, status, self._to, self._policy)
         if planned.reinstated:
             reinstating.reinstate(members, planned.node)
             return planned
         with ThreadPoolExecutor(max_workers=len(status.nodes), thread_name_prefix="fence") as pool:
-            fences = [pool.submit(self._fence, name) for name in planned.fence]
-            with self._connected(planned.node) as standby:
-                for fence in fences:
-                    fence.result()  # raises if a node is not fenced: then no standby is promoted
+            fencing = {name: pool.submit(self._members.data.fence, name) for name in planned.fence}
+            with self._members.connected(planned.node) as standby:
+                for name, fence in fencing.items():
+                    fences.await_certainty(members.data, name, fence, self._note)
                 # A primary that only haop could not reach went on until the fence: query again which standby is ahead.
                 status = members.observe(self._silent) if len(status.standbys) > 1 else status
                 best, ready = self._most_advanced(status) if len(status.standbys) > 1 else (planned.node, None)
@@ -122,12 +126,8 @@ class Failover:
         if ready and (done := self._promote_sooner(status, replace(planned, node=ready), best)):
             return done
         planned = replace(planned, node=best)
-        with self._connected(best) as standby:
+        with self._members.connected(best) as standby:
             return self._promote(standby, status, planned, self._salvage(standby, status, planned))
-
-    def _fence(self, name: str) -> None:
-        self._members.data.fence(name)
-        self._note("fenced", name)
 
     def _most_advanced(self, status: ClusterStatus) -> tuple[str, str | None]:
         """The standby to promote, now that every primary is fenced, and a standby that may be ready sooner.
@@ -146,16 +146,13 @@ class Failover:
         most_advanced = status.node(best)
         assert isinstance(most_advanced, Reachable)
         salvaged: tuple[Salvage, ...] = ()
-        with suppress(HaopError), self._connected(planned.node) as standby:  # if it fails, the best one is promoted
+        with suppress(HaopError), self._members.connected(planned.node) as standby:  # else the best one is promoted
             salvaged = self._salvage(standby, status, planned)
         if not salvaged or max(each.reached for each in salvaged) < most_advanced.server.wal_end:
             self._tidy(planned.node)
             return None
-        with self._connected(planned.node) as standby:
+        with self._members.connected(planned.node) as standby:
             return self._promote(standby, status, planned, salvaged)
-
-    def _connected(self, name: str) -> AbstractContextManager[BoundedConnection]:
-        return connected(self._members.runtime.endpoint(name), self._members.accounts.admin)
 
     def _salvage(self, standby: BoundedConnection, status: ClusterStatus, planned: Promotion) -> tuple[Salvage, ...]:
         """Salvage, unless the policy excludes it: from the archive what no disk has. If it fails, clean up at once."""
@@ -286,4 +283,4 @@ def _unreachable_standbys(members: Members, status: ClusterStatus, to: str | Non
     """Standbys that do not answer, and may have confirmed writes that the others lack; none if the operator chose."""
     if to or not members.sync:
         return []
-    return [name for name in _unfenced(status) if members.role_on_disk(name) is Role.STANDBY]
+    return [name for name in _unfenced(status) if members.role_of_data(name) is Role.STANDBY]

@@ -61,10 +61,11 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
             raise NoPrimary(f"no primary answers: {', '.join(sorted(names))} cannot stream", hint="haop status")
         return _all_stream(members, status, names)
 
-    return wait_until(
-        streaming, deadline=deadline, pause=0.05,
-        waiting_for=f"{', '.join(sorted(names))} to stream", hint="haop status, then haop logs --level warning",
-    )  # fmt: skip
+    with members.sessions.kept():
+        return wait_until(
+            streaming, deadline=deadline, pause=0.05,
+            waiting_for=f"{', '.join(sorted(names))} to stream", hint="haop status, then haop logs --level warning",
+        )  # fmt: skip
 
 
 def _primary_is_starting(members: Members, status: ClusterStatus) -> bool:

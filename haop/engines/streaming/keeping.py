@@ -17,7 +17,6 @@ from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.postgres import control, replication
-from haop.postgres.connection import connected
 from haop.progress import UNSEEN
 
 
@@ -80,11 +79,12 @@ class StreamingKeeper:
     def tidy(self, primary: str) -> str:
         """Restore `restore_command`, complete the record of the promotion, create the slots."""
         members = self._members
-        members.tidy_promotion(primary)
-        members.promotions.settle(primary)
-        with connected(members.runtime.endpoint(primary), members.accounts.admin) as link:
-            replication.ensure_slots(link, [node.slot for node in members.spec.nodes if node.name != primary])
-        recovering.repoint_standbys(members)
+        with members.sessions.kept():
+            members.tidy_promotion(primary)
+            members.promotions.settle(primary)
+            with members.connected(primary) as link:
+                replication.ensure_slots(link, [node.slot for node in members.spec.nodes if node.name != primary])
+            recovering.repoint_standbys(members)
         return discarded_wal.collect(members).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:

@@ -5,6 +5,7 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import PurePosixPath
 
+from haop.clock import SYSTEM_CLOCK
 from haop.engines.base import Note
 from haop.engines.nodes import Nodes
 from haop.engines.streaming import fences, node_log, unconfirmed
@@ -19,7 +20,7 @@ from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Reachable, have_unrelated_timelines, share_timeline_number
 from haop.postgres import control, replay, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.connection import BoundedConnection
 from haop.postgres.pointing import pointed_at
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime, Unattended
@@ -28,6 +29,8 @@ from haop.waiting import wait_until
 
 _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_VERSION")
 _PROMOTION_SECONDS = 60.0
+# A promotion is done by then, unless a session blocks it; looking for one takes the processor from the server.
+_USUAL_SECONDS = 0.15
 
 
 class Members(Nodes):
@@ -84,8 +87,10 @@ class Members(Nodes):
         A standby that was killed during its promotion may have the files of a primary, but starts as a standby; see the
         node script. Once it has begun its new timeline it counts as a primary: it may have accepted writes.
         """
-        if self.runtime.state(name).state is State.ABSENT:
-            return None
+        return None if self.runtime.state(name).state is State.ABSENT else self.role_of_data(name)
+
+    def role_of_data(self, name: str) -> Role | None:
+        """The same for a node that is not absent."""
         if self.data.holds(name, _STANDBY_SIGNAL):
             return Role.STANDBY
         if not self.data.holds(name, _VERSION):
@@ -102,7 +107,7 @@ class Members(Nodes):
 
     def tidy_promotion(self, name: str) -> None:
         """Remove the WAL that a node was given for a promotion, and restore its settings. Safe to repeat."""
-        with connected(self.runtime.endpoint(name), self.accounts.admin) as connection:
+        with self.connected(name) as connection:
             replay.put_back(connection)
             replication.fill_histories(connection)
         self.data.take_back(name)
@@ -135,7 +140,7 @@ class Members(Nodes):
         with suppress(HaopError):  # until it has confirmed something of this primary
             unconfirmed.add(self.project, [ARCHIVE] if archived else [])
         try:
-            with connected(self.runtime.endpoint(name), self.accounts.admin) as another:
+            with self.connected(name) as another:
                 replication.fill_histories(another)
                 replication.ensure_slots(another, [n.slot for n in self.spec.nodes if n.name != name])
         except HaopError as error:
@@ -162,23 +167,26 @@ class Members(Nodes):
 
     def _end_recovery(self, connection: BoundedConnection, name: str, note: Note) -> None:
         """Promote, and wait until all WAL is replayed; end the sessions that block replay."""
+        patient_until = SYSTEM_CLOCK.monotonic() + _USUAL_SECONDS
 
         def ended() -> bool:
             if not replication.in_recovery(connection):
                 return True
-            if replay.release(connection):
+            if SYSTEM_CLOCK.monotonic() < patient_until:
+                replay.wake(connection)
+            elif replay.release(connection):
                 note("ended sessions that blocked replay", name)
             return False
 
         replication.promote(connection)
         wait_until(
-            ended, deadline=_PROMOTION_SECONDS, pause=0.002,
+            ended, deadline=_PROMOTION_SECONDS, pause=0.004,
             waiting_for=f"{name} to end recovery", hint=f"haop logs --node {name}",
         )  # fmt: skip
 
     def repoint(self, standby: str, primary: str) -> None:
         """Make a running standby follow another primary, with its slot there."""
-        with connected(self.runtime.endpoint(standby), self.accounts.admin) as connection:
+        with self.connected(standby) as connection:
             followed = replication.upstream(connection)
             if followed:
                 conninfo = pointed_at(followed, self.runtime.endpoint(primary, peers=True))
@@ -228,5 +236,5 @@ class Members(Nodes):
 
     def drop_slots_of_standby(self, name: str) -> None:
         """Drop the slots that a former primary has for the other nodes: they would retain WAL for ever."""
-        with connected(self.runtime.endpoint(name), self.accounts.admin) as connection:
+        with self.connected(name) as connection:
             replication.drop_slots(connection, [node.slot for node in self.spec.nodes])

@@ -40,9 +40,8 @@ def follow(members: Members, progress: Progress) -> None:
 
     The node script finds that server among the addresses of its peers, and rewinds the data if that is necessary.
     """
-    if any(node.server.receiver == "streaming" for node in members.observe().standbys):
-        return  # from an earlier call
     name = _former_primary(members)
+    members.runtime.stop(name)  # an earlier call has started it, and the other cluster may have had a failover since
     _start(members, name, progress)
     with progress.step(f"{name} follows the other cluster"):
         wait_until(lambda: _streams(members, name), deadline=_FOLLOW_SECONDS, pause=0.2,

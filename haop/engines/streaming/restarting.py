@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from haop.control.audit import record
 from haop.engines import verifying
-from haop.engines.base import REJOIN_SECONDS, ignored
+from haop.engines.base import REJOIN_SECONDS, Note, ignored
 from haop.engines.streaming import stopping
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
@@ -47,7 +47,7 @@ def unblock(members: Members, progress: Progress) -> None:
             _restart(members, standby.name, progress)
 
 
-def in_place(members: Members, name: str, progress: Progress) -> None:
+def in_place(members: Members, name: str, progress: Progress, note: Note) -> None:
     """Restart a node. A restart of the primary is an outage: no standby takes over.
 
     Raises:
@@ -62,23 +62,23 @@ def in_place(members: Members, name: str, progress: Progress) -> None:
             f"{name} is the primary, and would have higher settings than its standbys: {', '.join(map(str, raised))}",
             hint="restart the standbys first: haop restart --rolling",
         )
-    _restart(members, name, progress)
+    _restart(members, name, progress, note)
 
 
-def all_in_place(members: Members, progress: Progress) -> None:
+def all_in_place(members: Members, progress: Progress, note: Note) -> None:
     """Restart every node: the standbys first, or the primary first if a setting must be lowered there first."""
     primary, observed = _primary(members), members.observe()
     standbys = [node.name for node in observed.standbys]
     primary_first = pending(members).primary_first(frozenset())
     for name in [primary, *(node.name for node in observed.replaying)] if primary_first else [*standbys, primary]:
-        _restart(members, name, progress)
+        _restart(members, name, progress, note)
         if name == primary:
             _verify_replay(members, frozenset(standbys))
     if pending(members).nodes:  # some settings were raised, others lowered: the lowered ones need a second restart
-        _lower(members, progress)
+        _lower(members, progress, note)
 
 
-def rolling(members: Members, progress: Progress, waiting: Restarts, only: frozenset[str] | None) -> None:
+def rolling(members: Members, progress: Progress, waiting: Restarts, only: frozenset[str] | None, note: Note) -> None:
     """Restart the standbys, switch over, restart the old primary; then lower settings, on the primary first.
 
     Args:
@@ -86,15 +86,16 @@ def rolling(members: Members, progress: Progress, waiting: Restarts, only: froze
         progress: reports each step.
         waiting: everything that needs a restart.
         only: the nodes to restart, with a switchover only if the primary is one of them; None: all.
+        note: hears of the switchover, and of a restart of the primary.
     """
     nodes = frozenset(node.name for node in members.spec.nodes)
     if not waiting.primary_first(nodes):
-        _restart_in_turn(members, progress, nodes if only is None else only)
+        _restart_in_turn(members, progress, nodes if only is None else only, note)
     if pending(members).nodes:
-        _lower(members, progress)
+        _lower(members, progress, note)
 
 
-def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str]) -> None:
+def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str], note: Note) -> None:
     """Delayed standbys come last: after a restart they may not stream for hours, but a switchover needs all to."""
     observed = members.observe()
     first = [node.name for node in observed.replaying or observed.standbys]
@@ -103,20 +104,20 @@ def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str]
             _restart(members, name, progress)
     if (primary := _primary(members)) in names:
         await_streaming(members, frozenset(node.name for node in members.spec.nodes) - {primary}, REJOIN_SECONDS)
-        Switchover(members, None).run(progress, ignored)
+        Switchover(members, None).run(progress, note)
     for standby in observed.standbys:
         if standby.name in names and standby.name not in first:
             _restart(members, standby.name, progress)
 
 
-def _lower(members: Members, progress: Progress) -> None:
+def _lower(members: Members, progress: Progress, note: Note) -> None:
     """Lower settings: a standby may have a lower value only after it has replayed that the primary has one.
 
     A delayed standby is not restarted now.
     """
     primary = _primary(members)
     if pending(members).settings.get(primary):
-        _restart(members, primary, progress)
+        _restart(members, primary, progress, note)
         _verify_replay(members, frozenset(node.name for node in members.spec.nodes) - {primary})
     replaying = {node.name for node in members.observe().replaying}
     for name in pending(members).nodes:
@@ -128,7 +129,7 @@ def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
     verifying.verify_replay(members, await_streaming(members, standbys, REJOIN_SECONDS))
 
 
-def _restart(members: Members, name: str, progress: Progress) -> None:
+def _restart(members: Members, name: str, progress: Progress, note: Note = ignored) -> None:
     observed = members.observe()
     node = observed.node(name)
     if not members.may_be_primary(name):
@@ -140,6 +141,7 @@ def _restart(members: Members, name: str, progress: Progress) -> None:
         if isinstance(node, Reachable):
             with connected(node.endpoint, members.accounts.admin, answer_seconds=300) as connection:
                 connection.execute("CHECKPOINT")  # makes the shutdown checkpoint quick
+        note("stopping", name)
         _stop_and_start(members, name, progress)
         wait_until(
             lambda: _accepts_writes(members, name), deadline=_START_SECONDS, pause=0.02,

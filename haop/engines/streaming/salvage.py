@@ -69,6 +69,8 @@ def salvage_wal(
             borrowed = data.lend(node, [_WAL / name for name in files], standby)
             with replication.restoring_from(connection, borrowed):
                 result = _await_replay(connection, result, at.replayed, end, wal)
+                if not result.trouble:  # it has kept the files; its promotion would copy the last one twice more
+                    replay.override(connection, "restore_command", "")
         if unreadable and not result.trouble:
             result = replace(result, end=None, trouble=f"another node may have been the last primary: {unreadable}")
     except (HaopError, OSError) as error:

@@ -1,13 +1,14 @@
 """Switchover: move the primary role to a standby, and back if that fails."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import cached_property, partial
 
 from haop.control import intent
 from haop.control.audit import audited
 from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
 from haop.engines.choosing import choose
-from haop.engines.streaming import reinstating, stopping, sync_standbys
+from haop.engines.streaming import fences, reinstating, stopping, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoining import rejoin
@@ -49,7 +50,7 @@ class Switchover:
             HaopError: the standby was not promoted; the message and the hint say which node is primary now.
         """
         self._tell = note
-        with audited(self._members.project, "switchover", node=self.plan.new) as outcome:
+        with self._members.sessions.kept(), audited(self._members.project, "switchover", node=self.plan.new) as outcome:
             outcome.detail = str(self.plan)
             return self._run(progress, note)
 
@@ -98,26 +99,24 @@ class Switchover:
         Raises:
             HaopError: the standby was not promoted; the old primary accepts writes again.
         """
-        status = self._members.observe()
+        status, data, old = self._members.observe(), self._members.data, self.plan.old
         try:
-            with (
-                connected(self._runtime.endpoint(self.plan.new), self._members.accounts.admin) as standby,
-                ThreadPoolExecutor(max_workers=1, thread_name_prefix="fence") as pool,
-            ):
-                self._note("stopping", self.plan.old)
+            with self._members.connected(self.plan.new) as standby, ExitStack() as until:
+                self._note("stopping", old)
                 self._stopping = True
-                killed = stopping.stop(
-                    self._members, self.plan.old, seconds=_STOP_SECONDS, may_kill=partial(replication.received, standby)
-                )
-                self._note("killed: archiving did not end" if killed else "stopped", self.plan.old)
-                fence = pool.submit(self._members.data.fence, self.plan.old)
+                stop = stopping.stopped(
+                    self._members, old, seconds=_STOP_SECONDS, may_kill=partial(replication.received, standby),
+                    is_dead=partial(data.fence_dead, old),
+                )  # fmt: skip
+                killed = until.enter_context(stop)
+                self._note("killed: archiving did not end" if killed else "stopped", old)
+                fence = until.enter_context(ThreadPoolExecutor(1, "fence")).submit(data.fence, old)
                 last = self._last_record()
                 wait_until(
                     lambda: replication.received(standby, last), deadline=_LAST_BYTES_SECONDS, pause=0.002,
-                    waiting_for=f"{self.plan.new} to receive the end of {self.plan.old}'s WAL at {last}",
+                    waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",
                 )  # fmt: skip
-                fence.result()
-                self._note("fenced", self.plan.old)
+                fences.await_certainty(data, old, fence, self._note)
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)
         except HaopError as error:

@@ -19,10 +19,8 @@ _SECONDS = 3.0
 _SSL_REQUEST = struct.pack("!ii", 8, 80877103)  # PostgreSQL's manual, "SSL Session Encryption"
 
 
-def examine(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
+def examine(cluster: Cluster) -> Mapping[str, datetime | Gap]:
     """When the certificate of each server ends: the nodes, and the members of etcd."""
-    if isinstance(cluster, Gap):
-        return {"": cluster}
     try:
         if not cluster.runtime.tls:
             return {}

@@ -1,0 +1,132 @@
+"""Planned switchovers and killed primaries, as 20 clients see them: through the pooler, and without it.
+
+All clients write in transactions of two statements, and connect again after an error. The guard replaces a killed node.
+"Defaults" is the same PgBouncer without haop's `server_login_retry`; five runs of that are enough. On processes; with
+an argument `compose` there, without pgbench and the defaults.
+pgbench ends a client at its first error, so that its own exit code tells.
+"""
+
+import os
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from benchmarks.pgbench import pgbench
+from benchmarks.timing import HAOP, RUNS, succeeds
+from haop.errors import HaopError
+from haop.model.endpoint import Endpoint
+from haop.operations import dsn
+from haop.operations.cluster import Cluster
+from haop.process import spawn
+from haop.waiting import wait_until
+from tests import support
+from tests.guard.conftest import await_primary, await_watching, await_whole
+from tests.pooler.support import answers, await_writes, clients, pooled, through
+
+_CLIENTS = 20
+_DEFAULTS = "PgBouncer's defaults"
+
+
+def main(runtime: str) -> None:
+    """Measure and print."""
+    print(f"{RUNS} runs of each in turn, {_CLIENTS} clients, runtime {runtime}")
+    with pooled(runtime, guard=True) as shop:
+        await_watching(shop)
+        direct = dsn.libpq(dsn.target(shop, read=False, network=False, show_password=True))
+        sides = {"through the pooler": through(shop), "direct, a list of hosts": direct}
+        compare("planned switchover", shop, sides, partial(switch, shop))
+        if runtime == "local":
+            with_pgbench(shop)
+            with defaults(shop) as conninfo:
+                compare("killed primary", shop, {**sides, _DEFAULTS: conninfo}, partial(kill, shop))
+        else:
+            compare("killed primary", shop, sides, partial(kill, shop))
+
+
+def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable[[], None]) -> None:
+    """The same event for each side in turn."""
+    found: Mapping[str, list[tuple[int, float]]] = {name: [] for name in sides}
+    for run in range(RUNS):
+        for name, conninfo in sides.items():
+            if name == _DEFAULTS and run >= 5:
+                continue
+            await_ready(shop)
+            with clients(conninfo, _CLIENTS) as at_work:
+                event()
+                await_writes(at_work)
+            found[name].append((sum(len(c.errors) for c in at_work), max(c.longest for c in at_work)))
+    print(f"\n{title}: errors of all clients, and the longest time until a transaction succeeded")
+    for name, runs in found.items():
+        errors, longest = [each for each, _ in runs], [each for _, each in runs]
+        print(f"  {name:24} {statistics.median(errors):5.0f} errors [{min(errors)} to {max(errors)}], "
+              f"{statistics.median(longest):.2f} s [{min(longest):.2f} to {max(longest):.2f}]", flush=True)  # fmt: skip
+
+
+def await_ready(shop: Cluster) -> None:
+    """Every standby streams, and the guard has seen it: else it would start a killed primary again."""
+    await_whole(shop)
+    time.sleep(3)  # it looks every second
+
+
+def switch(shop: Cluster) -> None:
+    """As an operator does it."""
+    succeeds((HAOP, "-C", str(shop.project.root), "switchover", "--yes"))
+
+
+def kill(shop: Cluster) -> None:
+    """Every process of the primary; the guard replaces it."""
+    old = support.primary_of(shop)
+    shop.runtime.kill(old)
+    await_primary(shop, but=old)
+
+
+def with_pgbench(shop: Cluster) -> None:
+    """Each run has one switchover; an error ends a client."""
+    place, login = Endpoint("127.0.0.1", shop.project.spec.sidecars["pooler"].port), shop.accounts.application
+    pgbench(place, login, "-i", "-q", major=shop.project.spec.postgres)
+    whole = 0
+    for _ in range(RUNS):
+        await_whole(shop)
+        with subprocess.Popen((HAOP, "-C", str(shop.project.root), "switchover", "--yes"), stdout=subprocess.DEVNULL):
+            try:
+                pgbench(place, login, "-n", "-c", str(_CLIENTS), "-T", "6", major=shop.project.spec.postgres)
+                whole += 1
+            except HaopError as error:
+                print(f"  {error.message}")
+    print(f"\npgbench through the pooler: {whole} of {RUNS} switchovers without an error")
+
+
+@contextmanager
+def defaults(shop: Cluster) -> Iterator[str]:
+    """A second pooler beside the first one, as PgBouncer waits by default."""
+    run_as, home = support.local(shop).run_as, shop.project.state / "local" / "pooler"
+    other, port = home.with_name("defaults"), support.free_ports(1)
+    shutil.copytree(home / "secrets", other / "secrets")
+    script = other / "pooler.sh"
+    script.write_text((shop.project.stack / "pooler.sh").read_text().replace("server_login_retry = 0.1", ""))
+    for path in (other, *other.rglob("*")):
+        shutil.chown(path, run_as.uid, run_as.gid)
+    first = next(
+        each for each in psutil.process_iter() if each.name() == "pgbouncer" and str(home) in each.cmdline()[-1]
+    )
+    environment = {**first.environ(), "HAOP_PORT": str(port), "HAOP_SECRETS": str(other / "secrets")}
+    pid = spawn(("sh", str(script)), log=other / "log", run_as=run_as, environment=environment, cwd=Path("/"))
+    conninfo = through(shop).replace(f":{shop.project.spec.sidecars['pooler'].port}/", f":{port}/")
+    try:
+        wait_until(lambda: answers(conninfo), deadline=30, waiting_for="the second pooler")
+        yield conninfo
+    finally:
+        os.killpg(pid, signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    main(*(sys.argv[1:] or ["local"]))

@@ -1,0 +1,107 @@
+"""What this machine's kernel knows of containers: a millisecond after a process has ended, also while Docker is busy.
+
+Docker answers questions about a container that has ended only when it has taken down its network: after 0.2 s and more.
+The kernel shows no processes of a virtual machine (Docker Desktop), and none to a program in a container. So before its
+word counts, it has to have shown a process of a container that runs.
+"""
+
+import os
+import signal
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from io import FileIO
+from pathlib import Path
+from typing import Any
+
+_GROUPS = "/sys/fs/cgroup"
+
+
+def first_process(container: Mapping[str, Any]) -> int | None:
+    """A pidfd of the container's first process; None if it has none, or this kernel does not show it.
+
+    When it ends, the kernel has ended every other process of the container.
+
+    Args:
+        container: Docker's details.
+    """
+    if not hasattr(os, "pidfd_open"):
+        return None
+    process = int(container["State"]["Pid"])
+    try:
+        descriptor = os.pidfd_open(process)
+    except OSError:  # it does not run, or not here
+        return None
+    if is_of(process, str(container["Id"])):  # from now on another process with this ID would not matter
+        return descriptor
+    os.close(descriptor)
+    return None
+
+
+def shows(container: Mapping[str, Any]) -> bool:
+    """Whether this kernel shows the processes of a container."""
+    if (descriptor := first_process(container)) is None:
+        return False
+    os.close(descriptor)
+    return True
+
+
+def runs(container: str) -> bool:
+    """Whether the container with this ID may have a process. Only where this kernel shows such processes."""
+    try:
+        return any(_processes(container))
+    except OSError:  # no memory, no file descriptor: that proves no end
+        return True
+
+
+def kill(container: str) -> None:
+    """Send SIGKILL to each process of the container with this ID, if this user may. It proves nothing: see `runs`.
+
+    Docker kills only the first process. It thaws a paused container to let that one end, and the others go on for a
+    moment: they acknowledge commits.
+    """
+    with suppress(OSError):  # Docker does it then
+        found = [*_processes(container)] if hasattr(os, "pidfd_open") else []
+        freezer = _freezer(found[0]) if found and is_frozen(found[0]) else None
+        for process in found:
+            with suppress(ProcessLookupError), FileIO(os.pidfd_open(process)) as handle:
+                if is_of(process, container):  # another process may have had this ID since
+                    signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
+        if freezer and freezer.name == "freezer.state" and container in freezer.parent.name:
+            freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not end
+
+
+def is_frozen(process: int) -> bool:
+    """Whether the kernel has frozen the control group of a process, as `docker pause` does."""
+    with suppress(OSError):  # it has ended, or the kernel keeps its groups elsewhere
+        if freezer := _freezer(process):
+            return not {"FROZEN", "frozen 1"}.isdisjoint(freezer.read_text().splitlines())
+    return False
+
+
+def _freezer(process: int) -> Path | None:
+    """The file that says whether the control group of a process is frozen: of cgroup v1, else of v2."""
+    paths = dict(line.split(":", 2)[1:] for line in os.fsdecode(_groups(process)).split("\n") if line)
+    if "freezer" in paths:
+        return Path(f"{_GROUPS}/freezer{paths['freezer']}/freezer.state")
+    return Path(f"{_GROUPS}{paths['']}/cgroup.events") if "" in paths else None
+
+
+def _processes(container: str) -> Iterator[int]:
+    entries = os.listdir("/proc")  # noqa: PTH208 - twice as fast
+    return (int(entry) for entry in entries if entry.isdigit() and container.encode() in _groups(entry))
+
+
+def is_of(process: int, container: str) -> bool:
+    """Whether a process is one of that container: the name of its control group has the ID, whatever the driver."""
+    try:
+        return container.encode() in _groups(process)
+    except OSError:
+        return False
+
+
+def _groups(process: int | str) -> bytes:
+    try:
+        with open(f"/proc/{process}/cgroup", "rb", buffering=0) as groups:  # noqa: PTH123 - see above
+            return groups.read()
+    except (FileNotFoundError, ProcessLookupError):  # it has ended
+        return b""

@@ -1,0 +1,1 @@
+"""Metrics for Prometheus, and the alerts that they are for."""

@@ -1,0 +1,207 @@
+"""The metrics, each with the question that it answers. Base units, and names as Prometheus' users expect them."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TypeAlias
+
+from haop.model.confirming import ARCHIVE
+from haop.model.server import Role, Server
+from haop.model.spec import Durability
+from haop.model.status import Reachable
+from haop.monitoring.seen import Seen
+from haop.postgres.vitals import Vitals
+from haop.sidecars.backup import Archive
+
+# Labels and a value; without a value there is no series.
+Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """One metric: all its series."""
+
+    name: str  # a counter's ends in _total
+    help: str
+    labels: tuple[str, ...]
+    samples: Callable[[Seen], Samples]
+
+    @property
+    def counts(self) -> bool:
+        """Whether it is a counter, and not a gauge."""
+        return self.name.endswith("_total")
+
+
+def _one(value: Callable[[Seen], float | None]) -> Callable[[Seen], Samples]:
+    return lambda seen: [({}, value(seen))]
+
+
+def _servers(value: Callable[[Server], float | None]) -> Callable[[Seen], Samples]:
+    """Of each node that answers."""
+    return lambda seen: (({"node": node.name}, value(node.server)) for node in seen.status.reachable)
+
+
+def _vitals(value: Callable[[Vitals], float]) -> Callable[[Seen], Samples]:
+    return lambda seen: (({"node": name}, value(vitals)) for name, vitals in seen.vitals.items())
+
+
+def _standbys(value: Callable[[Seen, str], float | None]) -> Callable[[Seen], Samples]:
+    """Of each node but the primary, also of one that does not answer."""
+
+    def samples(seen: Seen) -> Samples:
+        primary = seen.status.primary
+        others = (node.name for node in seen.status.nodes if node is not primary)
+        return (({"node": name}, value(seen, name)) for name in others)
+
+    return samples
+
+
+def _lag_bytes(seen: Seen, name: str) -> float | None:
+    node = seen.status.node(name)
+    # A delay that was asked for is none.
+    return seen.status.lag_bytes(node) if isinstance(node, Reachable) and not node.server.replay_hold else None
+
+
+def _lag_seconds(server: Server) -> float | None:
+    return server.lag_seconds if server.role is Role.STANDBY else None
+
+
+def _synchronous(seen: Seen) -> float | None:
+    if seen.spec.durability is not Durability.SYNC or not seen.status.primary:
+        return None
+    senders = seen.status.primary.server.senders
+    standbys = [sender for sender in senders if sender.application_name != ARCHIVE]
+    return sum(sender.state == "streaming" and sender.sync_state in {"sync", "quorum"} for sender in standbys)
+
+
+def _slots(value: str) -> Callable[[Seen], Samples]:
+    def samples(seen: Seen) -> Samples:
+        for node in seen.status.reachable:
+            for slot in node.server.slots:
+                yield {"node": node.name, "slot": slot.name}, float(getattr(slot, value))
+
+    return samples
+
+
+def _failovers(seen: Seen) -> Samples:
+    for who in ("guard", "operator"):
+        for outcome in ("done", "failed"):
+            yield {"by": who, "outcome": outcome}, seen.failovers.get((who, outcome), 0)
+
+
+def _findings(seen: Seen) -> Samples:
+    for finding in seen.assessment.findings if seen.closer else ():
+        yield {"code": finding.code, "severity": str(finding.severity), "node": finding.node or ""}, 1
+
+
+def _disks(value: str) -> Callable[[Seen], Samples]:
+    def samples(seen: Seen) -> Samples:
+        for name, place in (seen.closer.disks if seen.closer else {}).items():
+            yield {"node": name}, float(getattr(place, value))
+
+    return samples
+
+
+def _certificates(seen: Seen) -> Samples:
+    for name, end in (seen.closer.certificates if seen.closer else {}).items():
+        yield {"server": name}, end.timestamp()
+
+
+def _scheduled(seen: Seen) -> bool:
+    archive = seen.spec.sidecars.get(Archive.name)
+    return isinstance(archive, Archive) and bool(archive.times)
+
+
+def _backups(value: str) -> Callable[[Seen], Samples]:
+    def samples(seen: Seen) -> Samples:
+        if seen.closer and seen.closer.backups:
+            found = getattr(seen.closer.backups, value)
+            yield {}, _seconds(found) if isinstance(found, datetime) else found
+
+    return samples
+
+
+def _drill(key: str) -> Callable[[Seen], Samples]:
+    return _one(lambda seen: seen.closer.drill.get(key) if seen.closer else None)
+
+
+def _pools(column: str) -> Callable[[Seen], Samples]:
+    return lambda seen: ((pool, float(pool[column])) for pool in (seen.closer.pools if seen.closer else ()))
+
+
+def _seconds(moment: datetime | None) -> float | None:
+    return moment.timestamp() if moment else None
+
+
+_NODE, _POOL = ("node",), ("pooler", "database", "user")
+METRICS = (
+    Metric("haop_primaries", "Nodes that accept writes. 1 is right.", (),
+           _one(lambda seen: len(seen.status.primaries))),
+    Metric("haop_node_up", "Whether the server of a node answers.", _NODE, lambda seen: (
+        ({"node": node.name}, float(isinstance(node, Reachable))) for node in seen.status.nodes)),
+    Metric("haop_node_primary", "Whether a node that answers is a primary.", _NODE,
+           _servers(lambda server: float(server.role is Role.PRIMARY))),
+    Metric("haop_standby_streaming", "Whether a node that is not the primary streams from it.", _NODE,
+           _standbys(lambda seen, name: float(seen.status.streams(name)))),
+    Metric("haop_replication_lag_bytes", "WAL that the primary has written and a standby has not replayed.", _NODE,
+           _standbys(_lag_bytes)),
+    Metric("haop_replication_lag_seconds", "Age of the last replayed transaction, while a standby has more.",
+           _NODE, _servers(_lag_seconds)),
+    Metric("haop_synchronous_standbys", "With durability sync: standbys that confirm each commit.", (),
+           _one(_synchronous)),
+    Metric("haop_wal_position_bytes_total", "End of the WAL: written by a primary, replayed by a standby.", _NODE,
+           _servers(lambda server: server.lsn.position)),
+    Metric("haop_slot_active", "Whether a replication slot is in use.", ("node", "slot"), _slots("active")),
+    Metric("haop_slot_retained_bytes", "WAL that a replication slot keeps.", ("node", "slot"),
+           _slots("retained_bytes")),
+    Metric("haop_connections", "Sessions of clients.", _NODE, _vitals(lambda vitals: vitals.connections)),
+    Metric("haop_connections_limit", "Sessions that clients may have.", _NODE,
+           _vitals(lambda vitals: vitals.connections_limit)),
+    Metric("haop_commits_total", "Committed transactions.", _NODE, _vitals(lambda vitals: vitals.commits)),
+    Metric("haop_deadlocks_total", "Deadlocks that PostgreSQL has ended.", _NODE,
+           _vitals(lambda vitals: vitals.deadlocks)),
+    Metric("haop_oldest_transaction_seconds", "Age of the oldest open transaction of a client.", _NODE,
+           _vitals(lambda vitals: vitals.oldest_transaction_seconds)),
+    Metric("haop_transaction_id_age", "Transactions since the oldest unfrozen one; at 2 billion, writes end.", _NODE,
+           _vitals(lambda vitals: vitals.transaction_id_age)),
+    Metric("haop_checkpoints_total", "Checkpoints by cause: timed, or requested because there was much WAL.",
+           ("node", "cause"), lambda seen: (
+               ({"node": name, "cause": cause}, getattr(vitals, f"checkpoints_{cause}"))
+               for name, vitals in seen.vitals.items() for cause in ("timed", "requested"))),
+    Metric("haop_archive_command_failing", "Whether archive_command has failed for the last WAL file.", _NODE,
+           _servers(lambda server: float(bool(server.archiving and server.archiving.failing)))),
+    Metric("haop_disk_free_bytes", "Free space on the disk of a node's data; at most a minute old.", _NODE,
+           _disks("free_bytes")),
+    Metric("haop_disk_size_bytes", "Size of that disk.", _NODE, _disks("size_bytes")),
+    Metric("haop_certificate_expiry_timestamp_seconds", "When the certificate of a server ends.", ("server",),
+           _certificates),
+    Metric("haop_guard_paused", "Whether an operator has paused the automatic failover.", (),
+           _one(lambda seen: float(seen.paused))),
+    Metric("haop_failovers_total", "Failovers, by who caused them and how they ended.", ("by", "outcome"), _failovers),
+    Metric("haop_last_failover_timestamp_seconds", "When the last failover ended well.", (),
+           _one(lambda seen: _seconds(seen.failed_over_at))),
+    Metric("haop_last_drill_timestamp_seconds", "When the last drill was run.", (),
+           _one(lambda seen: _seconds(seen.drilled_at))),
+    Metric("haop_last_drill_passed", "Whether it met its objectives.", (), _drill("passed")),
+    Metric("haop_last_drill_write_recovery_seconds", "For how long writes failed in it.", (),
+           _drill("write_recovery_seconds")),
+    Metric("haop_last_drill_lost_writes", "Acknowledged writes that it lost.", (), _drill("lost_writes")),
+    Metric("haop_pooler_clients_active", "Clients of a pool that do not wait; at most a minute old.", _POOL,
+           _pools("cl_active")),
+    Metric("haop_pooler_clients_waiting", "Those that wait for a session of a server.", _POOL, _pools("cl_waiting")),
+    Metric("haop_pooler_longest_wait_seconds", "For how long the first of them has waited.", _POOL, _pools("maxwait")),
+    Metric("haop_pooler_servers_active", "Sessions of a server that clients use.", _POOL, _pools("sv_active")),
+    Metric("haop_last_backup_timestamp_seconds", "When the newest usable backup began, if they are scheduled.", (),
+           lambda seen: _backups("newest")(seen) if _scheduled(seen) else ()),
+    Metric("haop_archive_timestamp_seconds", "Until when all WAL is in the archive.", (), _backups("current")),
+    Metric("haop_archive_free_bytes", "Free space on the disk of the archive.", (), _backups("free_bytes")),
+    Metric("haop_finding", "A problem that `haop status` shows; at most a minute old.", ("code", "severity", "node"),
+           _findings),
+)  # fmt: skip
+
+
+def samples(metric: Metric, seen: Seen) -> Iterator[tuple[list[str], float]]:
+    """The series of a metric: the values of its labels in their order, and its own."""
+    for labels, value in metric.samples(seen):
+        if value is not None:
+            yield [labels[name] for name in metric.labels], float(value)

@@ -1,0 +1,139 @@
+"""PgBouncer during a change of the primary: its clients wait, and get no error."""
+
+import csv
+import logging
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from haop.engines.base import Note, ignored
+from haop.errors import DeadlineExceeded, HaopError
+from haop.model.derived import POOLER, derived_password
+from haop.model.service import Service, State
+from haop.operations import access
+from haop.operations.cluster import Cluster
+from haop.postgres import pooling
+from haop.runtimes.base import Repeatable
+from haop.sidecars.pooler import poolers
+from haop.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
+_SWITCH_SECONDS = 10  # after the pause's own time: then clients go on, whatever has become of haop
+_READY_SECONDS = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class Pooled:
+    """A pooler that runs."""
+
+    cluster: Cluster
+    runtime: Repeatable
+    service: Service
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> "tuple[Pooled, ...]":
+        """Those of a cluster: over several hosts one on each."""
+        runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
+        if not isinstance(runtime, Repeatable):
+            return ()
+        running = [name for name in names if runtime.state(name).state is State.RUNNING]
+        services = cluster.services() if running else {}
+        return tuple(cls(cluster, runtime, services[name]) for name in running)
+
+    def hold(self, *, force: bool = False) -> None:
+        """Wait for the open transactions to end, and let none begin. With `force`, end those that last.
+
+        Raises:
+            HaopError: one does not end; clients go on.
+        """
+        spec = self.cluster.project.spec
+        seconds = poolers(spec.sidecars)[self.service.name].pause_timeout_seconds
+        try:
+            blocked = self.runtime.run_script(self.service, "hold", str(seconds), str(seconds + _SWITCH_SECONDS))
+        except HaopError as error:  # its clients get errors in any case
+            _LOG.warning("the pooler's clients do not wait: %s", error.message)
+            return
+        if blocked.strip():
+            primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
+            open_ones = pooling.blocking(primary.endpoint, admin, spec.database, seconds, end=force) if primary else ()
+            if not (force and open_ones):
+                what = "; ".join(open_ones) or "it has ended by now"
+                raise HaopError(
+                    f"the pooler waits for a transaction, which --force would end: {what}", hint="try again"
+                )
+            self.hold()
+
+    def resume(self) -> None:
+        """Let transactions begin."""
+        self.runtime.run_script(self.service, "resume")
+
+
+def version(cluster: Cluster) -> str:
+    """That of its package; "" if there is no pooler.
+
+    Raises:
+        HaopError: it does not run.
+    """
+    if not poolers(cluster.project.spec.sidecars):
+        return ""
+    if not (pooled := Pooled.of(cluster)):
+        raise HaopError("the pooler does not run")
+    return pooled[0].runtime.run_script(pooled[0].service, "version").strip()
+
+
+def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
+    """The rows of PgBouncer's SHOW POOLS but that of its console, each with the name of its `pooler`, if it answers."""
+    rows: list[Mapping[str, str]] = []
+    with suppress(HaopError):  # a finding says so
+        for pooled in Pooled.of(cluster):
+            table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
+            rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
+    return tuple(rows)
+
+
+def prepare(cluster: Cluster) -> None:
+    """Create what it needs on the primary, and wait until it leads there."""
+    if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
+        password = derived_password(cluster.secrets.postgres_password, POOLER)
+        pooling.prepare(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
+        with suppress(DeadlineExceeded):  # then `haop status` says why
+            wait_until(
+                lambda: not any(access.through_pooler(cluster)), deadline=_READY_SECONDS, pause=0.1,
+                waiting_for="the pooler",
+            )  # fmt: skip
+
+
+@contextmanager
+def waiting_clients(
+    cluster: Cluster, note: Note = ignored, *, force: bool = False, patient: bool = True
+) -> Iterator[Note]:
+    """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then.
+
+    Args:
+        cluster: the cluster.
+        note: gets the events, too.
+        force: whether to end the transactions that last.
+        patient: whether such a transaction prevents the stop; otherwise no client waits.
+    """
+    if not (found := Pooled.of(cluster)):
+        yield note
+        return
+
+    def tell(event: str, node: str) -> None:
+        if event == "stopping":
+            with ThreadPoolExecutor(len(found), thread_name_prefix="pooler") as pool:
+                try:
+                    [*pool.map(lambda pooled: pooled.hold(force=force), found)]
+                except HaopError:
+                    if patient:
+                        raise
+        note(event, node)
+
+    try:
+        yield tell
+    except BaseException:  # whoever is the primary now gets them
+        for pooled in found:
+            with suppress(HaopError):
+                pooled.resume()
+        raise

@@ -1,0 +1,85 @@
+"""Prometheus and Alertmanager, which also notice that the guard itself is dead."""
+
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import ClassVar, Self
+
+from haop.model.derived import EXPORTER, METRICS, derived_password
+from haop.model.notify import ADDRESSES, HEARTBEAT
+from haop.model.service import Service, Volume
+from haop.model.sidecar import Sidecar, Surroundings
+from haop.model.spec import NODES_AT_MOST
+from haop.model.table import Table
+from haop.shipped import built, shipped
+
+PORT = 9090
+# Further ports on its host's loopback, from its own on; compose/monitoring/monitor.py has them, too.
+GATHERED, PORTS = 3, 4  # what the watcher of a host says; how many there are before those of the exporters
+SOCKET = "metrics/socket"  # where the guard answers, in `.haop`
+_USER = "9090"  # that of compose/monitoring/Dockerfile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Monitoring(Sidecar):
+    """The table `[monitoring]` of `haop.toml`."""
+
+    name: ClassVar[str] = "monitoring"
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
+    settles: ClassVar[bool] = True
+    serves: ClassVar[bool] = False
+    keeps_data: ClassVar[bool] = True
+    logs_as_node: ClassVar[bool] = True
+    templates: ClassVar[tuple[str, ...]] = ("monitoring.sh",)
+
+    port: int = PORT
+    exporter: bool = False  # whether dashboards that people have get what they know
+    host: str | None = None
+    image: str | None = None
+
+    @classmethod
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """The service, if `haop.toml` has the table."""
+        if not given:
+            return None
+        made = cls(
+            port=table.whole("port", at_least=1024, at_most=65000, default=PORT),
+            exporter=table.flag("exporter", default=False),
+            host=table.text("host", None),
+        )
+        table.close()
+        return made
+
+    @property
+    def ports(self) -> int:
+        """Those of its programs."""
+        return PORTS + (NODES_AT_MOST if self.exporter else 0)
+
+    def service(self, around: Surroundings) -> Service:
+        """The service; the addresses for alerts are in a file that only it can read."""
+        folder, rules = shipped("compose") / self.name, shipped("templates") / "alerts.yml"
+        secrets = {"addresses": around.secrets.get(ADDRESSES, "")}
+        if not around.apart:  # on one machine the guard sends it
+            secrets["heartbeat"] = around.secrets.get(HEARTBEAT, "")
+            secrets["metrics"] = derived_password(around.secrets["POSTGRES_PASSWORD"], METRICS)
+        if self.exporter:
+            secrets |= {
+                "exporter": derived_password(around.secrets["POSTGRES_PASSWORD"], EXPORTER),
+                "ca.crt": around.authority,
+            }
+        nodes = (f"{name}={place}" for name, place in zip(around.nodes, around.places, strict=True))
+        return Service(
+            name=self.name, image=built("haop-monitoring", folder / "Dockerfile", folder / "monitor.py", rules),
+            build=f"./{self.name}", script="monitoring.sh", port=self.port, listens_on=PORT, user=_USER,
+            files={
+                f"{self.name}/Dockerfile": folder / "Dockerfile", f"{self.name}/monitor.py": folder / "monitor.py",
+                f"{self.name}/alerts.yml": rules,
+            },
+            folders={"../.haop/metrics": "/guard"} if around.apart else {},
+            environment={
+                "HAOP_CLUSTER": around.cluster, "HAOP_LISTEN": "0.0.0.0" if around.apart else "127.0.0.1",  # noqa: S104 - in its container
+                "HAOP_PORT": str(PORT if around.apart else self.port),
+                "HAOP_NODES": " ".join(nodes) if self.exporter else "",
+            },
+            secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
+            volume=Volume(target="/data"), reaps=True,
+        )  # fmt: skip

@@ -1,0 +1,75 @@
+"""`haop status --watch` on a terminal."""
+
+import os
+import pty
+import re
+import select
+import subprocess
+import sys
+
+from haop.operations.cluster import Cluster
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import Haop, only_local
+
+
+class Terminal:
+    """What a person would see, and type."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._ours, theirs = pty.openpty()
+        argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "status", "--watch")
+        environment = {**os.environ, "TERM": "xterm", "COLUMNS": "100", "LINES": "50"}
+        self.process = subprocess.Popen(argv, stdin=theirs, stdout=theirs, stderr=theirs, env=environment)
+        os.close(theirs)
+        self._seen = ""
+
+    def shows(self, text: str) -> bool:
+        while select.select([self._ours], [], [], 0.1)[0]:
+            try:
+                self._seen += os.read(self._ours, 65536).decode(errors="replace")
+            except OSError:  # the program has ended
+                break
+        return text in re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._seen)
+
+    def await_text(self, text: str) -> None:
+        wait_until(lambda: self.shows(text), deadline=60, waiting_for=repr(text))
+
+    def lists(self, *nodes: str) -> bool:
+        """Whether the last whole screen has the nodes in this order."""
+        self.shows("")
+        *_, screen, _ = ("", "", *self._seen.split("\x1b[H"))
+        rows = re.findall(r"^\W*(db\d)", re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", screen), re.MULTILINE)
+        return tuple(rows[: len(nodes)]) == nodes
+
+    def press(self, key: str) -> None:
+        self._seen = ""
+        os.write(self._ours, key.encode())
+
+
+@only_local  # the screen has never heard of containers
+def test_the_screen_shows_the_last_minute_and_a_log(runtime: str) -> None:
+    with support.folder() as folder, support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
+        terminal = Terminal(shop)
+        try:
+            terminal.await_text("db1")
+            terminal.await_text("of WAL")
+            terminal.press("2")
+            terminal.await_text("log of db2")
+            terminal.press("2")
+            terminal.await_text("s sorts by lag")
+            shop.runtime.stop("db2")
+            terminal.press("s")
+            terminal.await_text("s as in haop.toml")
+            wait_until(lambda: terminal.lists("db2", "db1"), deadline=60, waiting_for="the node that does not answer")
+            terminal.press("q")
+            assert terminal.process.wait(30) == 0
+        finally:
+            terminal.process.kill()
+            terminal.process.wait()
+
+
+def test_it_needs_a_terminal(haop: Haop) -> None:
+    assert haop("init", "shop", "--runtime", "local").code == 0
+    done = haop("-C", "shop", "status", "--watch")
+    assert (done.code, "--watch needs a terminal" in done.err) == (2, True)

@@ -1,0 +1,204 @@
+"""The kernel's word on a node that has ended, while Docker still takes its container down."""
+
+import errno
+import os
+import signal
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from haop.docker import containers, kernel
+from haop.docker.containers import Containers
+from haop.errors import HaopError
+from haop.model.service import State
+from haop.operations import failover
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.runtimes.compose import ComposeRuntime
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import require_compose
+
+
+@pytest.fixture(scope="module")
+def shop() -> Iterator[Cluster]:
+    require_compose()
+    if os.geteuid():
+        pytest.skip("only root may enter the volumes' folders")
+    with (
+        support.folder() as folder,
+        support.running(support.make_project(folder / "shop", runtime="compose")) as cluster,
+    ):
+        yield cluster
+
+
+@pytest.fixture
+def seen(shop: Cluster) -> ComposeRuntime:
+    """One that has seen both nodes run, and remembers nothing of other tests."""
+    made = ComposeRuntime(shop.project, support.containers(shop).stack.identity)
+    for node in shop.project.spec.nodes:
+        assert made.state(node.name).state is State.RUNNING
+    return made
+
+
+@pytest.fixture
+def standby(shop: Cluster) -> Iterator[str]:
+    """A standby that is whole again afterwards."""
+    name = support.standby_of(shop)
+    yield name
+    up(shop, support.Quiet(), lambda _: True)
+
+
+def first_process(seen: ComposeRuntime, node: str) -> int:
+    found = seen.stack.containers.inspect(node)
+    assert found
+    return int(found["State"]["Pid"])
+
+
+def test_who_has_ended_is_fenced_at_once_and_stays_so(seen: ComposeRuntime, standby: str) -> None:
+    assert not seen.data.fence_dead(standby)
+    os.kill(first_process(seen, standby), signal.SIGKILL)
+    wait_until(lambda: seen.data.fence_dead(standby), deadline=10, waiting_for="the fence")
+    assert seen.state(standby).fenced
+    seen.data.fence(standby)  # as a failover completes it
+    found = seen.state(standby)
+    assert (found.state, found.fenced, found.intruder) == (State.STOPPED, True, None)
+
+
+def test_who_was_started_again_meanwhile_is_not_dead(
+    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its server began before the marker was there. One that begins later refuses to start."""
+    monkeypatch.setattr(Containers, "has_lost_its_first_process", lambda *_: True)
+    assert not seen.data.fence_dead(standby)
+
+
+def test_another_container_on_the_same_data_is_noticed(seen: ComposeRuntime, standby: str) -> None:
+    client, volume = seen.stack.containers.client, f"{seen.stack.spec.name}_{standby}"
+    image = seen.stack.containers.inspect(standby)
+    assert image
+    made = client.create_container(
+        image["Image"], ["1000"], entrypoint=["sleep"],
+        host_config=client.create_host_config(binds=[f"{volume}:/data"], network_mode="none"),
+    )["Id"]  # fmt: skip
+    client.start(made)
+    try:
+        seen.stop(standby)
+        assert not seen.data.fence_dead(standby)
+    finally:
+        client.remove_container(made, force=True)
+
+
+def test_a_kernel_that_shows_no_containers_proves_nothing(
+    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As that of a virtual machine's host; this machine's own shows them."""
+    monkeypatch.setattr(kernel, "is_of", lambda *_: False)
+    assert not seen.data.fence_dead(standby)
+    found = seen.state(standby)
+    assert (found.state, found.fenced) == (State.RUNNING, False)
+
+
+def test_processes_that_cannot_be_read_have_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake: a kernel without free files would break all other tests."""
+
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.ENFILE, os.strerror(errno.ENFILE))
+
+    monkeypatch.setattr(kernel, "open", refuse, raising=False)
+    assert kernel.runs("any container")
+
+
+def test_a_paused_primary_is_replaced_while_dockers_kill_hangs(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake: other tests need this engine."""
+    old, promoted, kill = support.primary_of(shop), threading.Event(), Containers._kill
+    own, ran = support.containers(shop).stack.containers.id(old), {}
+
+    def hang(self: Containers, container: str) -> None:
+        assert promoted.wait(60)
+        kill(self, container)
+
+    def note(event: str, _node: str) -> None:
+        ran[event] = kernel.runs(own)
+        if event == "promoted":
+            promoted.set()
+
+    monkeypatch.setattr(Containers, "_kill", hang)
+    shop.runtime.pause(old)
+    try:
+        assert failover.execute(shop, None, note).node != old
+        assert ran.keys() - {"salvaged"} == {"fenced", "promoting", "promoted"}
+        assert not any(ran.values())
+    finally:
+        promoted.set()
+        up(shop, support.Quiet(), lambda _: True)
+
+
+def test_an_engine_that_says_it_has_ended_is_not_believed(
+    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Fakes: an engine that has lost track of a container, and an ordinary user, who may not kill it."""
+
+    def refuse(*_: object) -> None:
+        raise PermissionError
+
+    with monkeypatch.context() as faking:
+        faking.setattr(containers, "users", lambda *_: [])
+        faking.setattr(containers, "_END_SECONDS", 0.1)
+        faking.setattr(signal, "pidfd_send_signal", refuse)
+        with pytest.raises(HaopError, match="which Docker reports as ended"):
+            seen.data.fence(standby)
+    assert not seen.state(standby).fenced
+
+
+@pytest.fixture
+def sleeper() -> Iterator["subprocess.Popen[bytes]"]:
+    with subprocess.Popen(("sleep", "600")) as process:
+        yield process
+        process.kill()
+
+
+def test_a_stranger_with_the_id_of_a_containers_process_is_left_alone(
+    sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A fake: nobody can make the kernel use an ID again at just that moment."""
+    container = uuid4().hex
+    assert kernel.first_process({"Id": container, "State": {"Pid": sleeper.pid}}) is None
+    monkeypatch.setattr(kernel, "_processes", lambda _: [sleeper.pid])
+    kernel.kill(container)
+    sleeper.terminate()
+    assert sleeper.wait() == -signal.SIGTERM
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_frozen_control_group_is_seen_and_killed(
+    version: int, sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
+) -> None:
+    top = Path("/sys/fs/cgroup")
+    places = [top / "freezer"] if version == 1 else [top / "unified", top]
+    if not (root := next((each for each in places if os.access(each / "cgroup.procs", os.W_OK)), None)):
+        pytest.skip(f"no control group of version {version} can be made here")
+    if version == 2:  # as on a machine that has no other
+        groups = kernel._groups
+        monkeypatch.setattr(kernel, "_GROUPS", str(root))
+        monkeypatch.setattr(kernel, "_groups", lambda process: b"".join(groups(process).splitlines()[-1:]))
+    switch, frozen, thawed = ("freezer.state", "FROZEN", "THAWED") if version == 1 else ("cgroup.freeze", "1", "0")
+    container = uuid4().hex
+    with ExitStack() as afterwards:
+        (group := root / f"docker-{container}.scope").mkdir()
+        for step in (group.rmdir, sleeper.wait, sleeper.kill):
+            afterwards.callback(step)
+        afterwards.callback((group / switch).write_text, thawed)
+        (group / "cgroup.procs").write_text(str(sleeper.pid))
+        assert kernel.runs(container)
+        assert not kernel.is_frozen(sleeper.pid)
+        (group / switch).write_text(frozen)
+        wait_until(lambda: kernel.is_frozen(sleeper.pid), deadline=30, waiting_for="it to be frozen")
+        kernel.kill(container)
+        assert sleeper.wait(30) == -signal.SIGKILL
+        assert not kernel.runs(container)

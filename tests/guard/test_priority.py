@@ -1,0 +1,102 @@
+"""The guard runs when little else does, and hands its priority to nobody."""
+
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import psutil
+import pytest
+
+from haop.control import guarding
+from haop.guard.guard import Guard
+from haop.operations.cluster import Cluster
+from haop.runtimes import priority
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import Haop, only_local
+from tests.guard.conftest import await_primary, await_whole
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only on Linux the guard raises its priority")
+WITHOUT_RIGHTS = """
+import os, resource
+from haop.runtimes import priority
+for limit in (resource.RLIMIT_RTPRIO, resource.RLIMIT_NICE):
+    resource.setrlimit(limit, (0, 0))
+most = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1] % 2**40
+resource.setrlimit(resource.RLIMIT_MEMLOCK, (most, most))
+os.setpriority(os.PRIO_PROCESS, 0, 19)
+if not os.geteuid():
+    os.setuid(65534)
+with priority.raised() as (got, _):
+    print(got, resource.getrlimit(resource.RLIMIT_MEMLOCK) == (most, most))
+"""
+
+
+def priority_of(task: int) -> tuple[object, ...]:
+    return os.sched_getscheduler(task), os.getpriority(os.PRIO_PROCESS, task), psutil.Process(task).ionice()
+
+
+def postmaster(cluster: Cluster, node: str) -> psutil.Process:
+    return psutil.Process(int((cluster.project.state / "local" / node / "data/postmaster.pid").read_text().split()[0]))
+
+
+@only_local  # containers are no children of the guard
+def test_it_has_what_it_says_and_a_server_that_it_starts_has_not(haop: Haop, shop: Cluster) -> None:
+    told = json.loads(haop("-C", str(shop.project.root), "guard", "status", "--json").out)
+    guard, got = psutil.Process(told["pid"]), priority.Priority(**told["priority"])
+    assert f"priority: {got}\n" in haop("-C", str(shop.project.root), "guard", "status").out
+    may = not subprocess.run(("chrt", "--rr", "1", "true"), capture_output=True, check=False).returncode
+    assert (got.cpu == "real-time") == (os.sched_getscheduler(guard.pid) == os.SCHED_RR) == may
+    assert got.memory_locked == bool(int(Path(f"/proc/{guard.pid}/status").read_text().split("VmLck:")[1].split()[0]))
+    assert priority_of(guard.pid) != priority_of(os.getpid())
+    shop.runtime.kill(old := support.primary_of(shop))
+    await_primary(shop, but=old)
+    await_whole(shop)
+    assert postmaster(shop, old).ppid() == guard.pid
+    assert priority_of(postmaster(shop, old).pid) == priority_of(os.getpid())
+
+
+def test_a_user_without_rights_gets_what_everybody_may_have() -> None:
+    done = subprocess.run((sys.executable, "-c", WITHOUT_RIGHTS), capture_output=True, text=True, check=False)
+    assert done.stdout == "CPU nice 19, I/O best-effort 0, memory not locked True\n", done.stderr
+
+
+def test_lateness_is_known_while_it_lasts_and_until_the_next_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(priority, "monotonic", iter((0.0, 2.5, 3.5, 3.6, 4.0, 4.1)).__next__)
+    lateness = priority.Lateness()
+    assert lateness.seconds() == 2
+    lateness.wake()
+    assert lateness.seconds() == 3
+    lateness.wake()
+    assert lateness.seconds() == 0
+
+
+@only_local  # the same on containers
+def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
+    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The lateness is a fake: a machine that is so busy would break the other tests."""
+    monkeypatch.setattr(shop.runtime, "frozen", lambda _: False)  # it only does not answer
+    guarding.stop(shop.project)
+    old, until, late = support.primary_of(shop), threading.Event(), [1.0]
+    with guarding.hold_lock(shop.project) as lock:
+        thread = threading.Thread(target=Guard(shop, lock, lambda: late[0]).run, args=(until,))
+        thread.start()
+        try:
+            wait_until(
+                lambda: [guarding.last_status(shop.project)[key] for key in ("pid", "primary")] == [os.getpid(), old],
+                deadline=60, waiting_for="the guard to see the primary",
+            )  # fmt: skip
+            shop.runtime.pause(old)
+            time.sleep(3)  # nothing is to happen
+            assert not shop.runtime.state(old).fenced
+            late[0] = 0.0
+            await_primary(shop, but=old)
+        finally:
+            until.set()
+            thread.join()
+    guarding.ensure(shop.project)

@@ -1,0 +1,42 @@
+"""A primary whose processes are stopped, as by a tool for snapshots."""
+
+import sys
+import time
+
+import psutil
+
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.runtimes import processes
+from haop.waiting import wait_until
+from tests import support
+from tests.guard.conftest import await_primary, await_watching
+from tests.guard.events import await_event
+
+
+def test_it_is_replaced_after_stopped_after_and_not_for_its_silence(runtime: str) -> None:
+    with support.folder() as folder:
+        config = support.make_project(folder / "shop", runtime=runtime, guard=True).project.root / "haop.toml"
+        config.write_text(config.read_text().replace('# stopped_after = "0.5s"', 'stopped_after = "5s"'))
+        with support.running(Cluster.of(load(config.parent))) as shop:
+            await_watching(shop)
+            old, begun = support.primary_of(shop), time.monotonic()
+            shop.runtime.pause(old)
+            await_primary(shop, but=old)
+            assert time.monotonic() - begun >= 5
+            assert "all its processes are stopped" in await_event(shop, "guard failover")
+
+
+def test_a_child_that_has_ended_counts_as_stopped() -> None:
+    """A postmaster that is stopped does not collect a session that has just ended."""
+    with psutil.Popen((sys.executable, "-c", "import os, time; os.fork() and time.sleep(600)")) as parent:
+        try:
+            wait_until(
+                lambda: [child.status() for child in parent.children()] == [psutil.STATUS_ZOMBIE],
+                deadline=60, waiting_for="the end of the child",
+            )  # fmt: skip
+            assert not processes.all_paused(parent)
+            processes.freeze(parent, "the parent")
+            assert processes.all_paused(parent)
+        finally:
+            parent.kill()

@@ -1,0 +1,101 @@
+"""A cluster on Compose whose alerts arrive at a test."""
+
+import json
+import shutil
+import subprocess
+import time
+import urllib.parse
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import psutil
+import pytest
+
+from haop.errors import HaopError
+from haop.monitoring import prometheus
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.project import load
+from haop.runtimes.processes import port_holder
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import REQUIRED, require_compose
+from tests.monitoring.receiver import Receiver
+from tests.support import Quiet
+
+
+@contextmanager
+def watched(receiver: Receiver, tables: str = "", *, runtime: str = "compose", **wishes: Any) -> Iterator[Cluster]:
+    """It runs with `[monitoring]`, and Prometheus has metrics."""
+    require_compose()
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime=runtime, guard=runtime == "compose", **wishes)
+        config = made.project.root / "haop.toml"
+        config.write_text(f"{config.read_text()}\n[monitoring]\nport = {support.free_ports(20)}\n{tables}")
+        with support.running(telling(made, receiver.url)) as cluster:
+            await_sight(cluster)
+            yield cluster
+
+
+def telling(cluster: Cluster, *urls: str) -> Cluster:
+    """The same, whose messages go to these addresses from the next `up` on."""
+    env = cluster.project.root / ".env"
+    kept = [line for line in env.read_text().splitlines() if not line.startswith(("NOTIFY_URLS", "HEARTBEAT_URL"))]
+    beats = f"HEARTBEAT_URL={urls[0].replace('json', 'http', 1)}"
+    env.write_text("\n".join([*kept, f'NOTIFY_URLS="{" ".join(urls)}"', beats, ""]))
+    return Cluster.of(load(cluster.project.root))
+
+
+def told_elsewhere(cluster: Cluster, *urls: str) -> None:
+    """Send its messages to other addresses from now on."""
+    up(telling(cluster, *urls), Quiet(), lambda _: True)
+    await_sight(cluster)
+
+
+def await_sight(cluster: Cluster) -> None:
+    """Until Prometheus gets answers from the guard; it also remembers those from before its start."""
+    begun = time.time()
+
+    def sees() -> bool:
+        try:
+            return bool(prometheus.ask(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
+        except HaopError:  # it is starting
+            return False
+
+    wait_until(sees, deadline=60, pause=0.5, waiting_for="the guard's metrics in Prometheus")
+
+
+@contextmanager
+def prometheus_of(cluster: Cluster) -> Iterator[int]:
+    """The port of a Prometheus on this machine, as an operator may have one: it reads `guard.metrics`."""
+    if not shutil.which("prometheus"):
+        (pytest.fail if "promtool" in REQUIRED else pytest.skip)("Prometheus is not on this machine")
+    port, metrics = support.free_ports(1), cluster.project.spec.guard.metrics
+    with support.folder() as folder:
+        scraped = {"job_name": "haop", "static_configs": [{"targets": [f"127.0.0.1:{metrics}"]}]}
+        config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [scraped]}
+        (folder / "prometheus.yml").write_text(json.dumps(config))
+        argv = (
+            "prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+            f"--web.listen-address=127.0.0.1:{port}", "--log.level=error",
+        )  # fmt: skip
+        with subprocess.Popen(argv) as running:
+            try:
+                wait_until(lambda: port_holder(port), deadline=30, waiting_for="Prometheus")
+                yield port
+            finally:
+                running.terminate()
+
+
+def series(port: int, expression: str) -> list[dict[str, Any]]:
+    """What that Prometheus has of an expression."""
+    url = f"http://127.0.0.1:{port}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
+    with urllib.request.urlopen(url, timeout=10) as answer:
+        return list(json.load(answer)["data"]["result"])
+
+
+def from_containers() -> str:
+    """The address of this machine, as a container reaches it."""
+    return str(psutil.net_if_addrs()["docker0"][0].address)

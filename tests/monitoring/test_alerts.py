@@ -1,0 +1,121 @@
+"""Each alert fires when it should, and none on a healthy cluster; by Prometheus' own tool."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from haop.monitoring.metrics import METRICS
+from haop.shipped import shipped
+from tests.conftest import REQUIRED
+
+RULES = shipped("templates") / "alerts.yml"
+ALERTS = {rule["alert"]: rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
+# A healthy hour, a sample a minute. In PromQL's tests time begins at 0.
+HEALTHY = {
+    'up{job="haop"}': "1x200", "haop_primaries": "1x200", "haop_guard_paused": "0x200",
+    "haop_synchronous_standbys": "1x200", "haop_alert_test": "0x200",
+    'haop_standby_streaming{node="db2"}': "1x200", 'haop_replication_lag_bytes{node="db2"}': "100x200",
+    'haop_node_primary{node="db1"}': "1x200", 'haop_node_primary{node="db2"}': "0x200",
+    'haop_slot_active{node="db1",slot="haop_db2"}': "1x200", 'haop_slot_active{node="db2",slot="haop_db1"}': "0x200",
+    'haop_slot_retained_bytes{node="db1",slot="haop_db2"}': "1000x200",
+    'haop_connections{node="db1"}': "50x200", 'haop_connections_limit{node="db1"}': "97x200",
+    'haop_oldest_transaction_seconds{node="db1"}': "3x200", 'haop_transaction_id_age{node="db1"}': "1e6x200",
+    'haop_deadlocks_total{node="db1"}': "0+0x200", 'haop_checkpoints_total{node="db1",cause="timed"}': "0+1x200",
+    'haop_checkpoints_total{node="db1",cause="requested"}': "0+0x200",
+    "haop_last_failover_timestamp_seconds": "-10000x200", "haop_last_backup_timestamp_seconds": "0x200",
+    "haop_archive_timestamp_seconds": "0+60x200", "haop_last_drill_timestamp_seconds": "0x200",
+    'haop_disk_free_bytes{node="db1"}': "50e9x800", 'haop_disk_size_bytes{node="db1"}': "100e9x800",
+    'haop_archive_command_failing{node="db1"}': "0x200",
+    'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x200",
+    'haop_finding{code="checksums-off",severity="info",node="db1"}': "1x200",
+}  # fmt: skip
+# What is different, and after how many minutes the alert is there and was not yet.
+FAULTS: dict[str, tuple[dict[str, str], int]] = {
+    "HaopNoPrimary": ({"haop_primaries": "1x30 0x170"}, 32),
+    "HaopTwoPrimaries": ({"haop_primaries": "1x30 2x170"}, 31),
+    "HaopGuardAbsent": ({'up{job="haop"}': "1x30 0x170"}, 32),
+    "HaopGuardPaused": ({"haop_guard_paused": "0x30 1x170"}, 92),
+    "HaopFailoverHappened": ({"haop_last_failover_timestamp_seconds": "-10000x30 1860x170"}, 31),
+    "HaopStandbyNotStreaming": ({'haop_standby_streaming{node="db2"}': "1x30 0x170"}, 33),
+    "HaopReplicationLag": ({'haop_replication_lag_bytes{node="db2"}': "0x30 1e8x170"}, 34),
+    "HaopSyncDegraded": ({"haop_synchronous_standbys": "1x30 0x170"}, 32),
+    "HaopSlotInactive": ({'haop_slot_active{node="db1",slot="haop_db2"}': "1x30 0x170"}, 47),
+    "HaopSlotRetention": ({'haop_slot_retained_bytes{node="db1",slot="haop_db2"}': "0x30 3e9x170"}, 37),
+    "HaopDiskSoonFull": ({'haop_disk_free_bytes{node="db1"}': "50e9x30 29e9-40e6x170"}, 100),
+    "HaopDiskFull": ({'haop_disk_free_bytes{node="db1"}': "50e9x30 9e9x170"}, 33),
+    "HaopArchiveFailing": ({'haop_archive_command_failing{node="db1"}': "0x30 1x170"}, 37),
+    "HaopCertificateExpiry": ({'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x30 1e6x170"}, 31),
+    "HaopCertificateEnds": ({'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x30 1e5x170"}, 31),
+    "HaopPoolerRefused": ({'haop_finding{code="pooler-refused",severity="error",node="pooler"}': "_x30 1x170"}, 33),
+    "HaopConnections": ({'haop_connections{node="db1"}': "50x30 80x170"}, 37),
+    "HaopConnectionsFull": ({'haop_connections{node="db1"}': "50x30 96x170"}, 33),
+    "HaopLongTransaction": ({'haop_oldest_transaction_seconds{node="db1"}': "0x30 1000x170"}, 37),
+    "HaopTransactionIdAge": ({'haop_transaction_id_age{node="db1"}': "1e6x30 6e8x170"}, 42),
+    "HaopDeadlocks": ({'haop_deadlocks_total{node="db1"}': "0x30 0+1x170"}, 45),
+    "HaopCheckpointsForced": ({'haop_checkpoints_total{node="db1",cause="requested"}': "0x30 0+5x170"}, 60),
+    "HaopBackupTooOld": ({"haop_last_backup_timestamp_seconds": "0x30 -100000x170"}, 31),
+    "HaopArchiveBehind": ({"haop_archive_timestamp_seconds": "0+60x30 1800x170"}, 40),
+    "HaopFinding": ({'haop_finding{code="backup-failed",severity="error",node="backup"}': "_x30 1x170"}, 37),
+    "HaopAlertTest": ({"haop_alert_test": "0x30 1x170"}, 31),
+    "HaopDrillOverdue": ({'haop_finding{code="drill-overdue",severity="warning"}': "_x30 1x170"}, 31),
+}
+
+
+def fired(where: Path, changes: dict[str, str], minute: int) -> set[str]:
+    """The alerts that Prometheus would show after so many minutes."""
+    tool = shutil.which("promtool")
+    if not tool:
+        (pytest.fail if "promtool" in REQUIRED else pytest.skip)("promtool is not on this machine")
+    series = [{"series": name, "values": values} for name, values in {**HEALTHY, **changes}.items()]
+    shown = [{"eval_time": f"{minute}m", "alertname": name, "exp_alerts": []} for name in ALERTS]
+    test: dict[str, Any] = {
+        "rule_files": [str(RULES)], "evaluation_interval": "15s",
+        "tests": [{"interval": "1m", "input_series": series, "alert_rule_test": shown}],
+    }  # fmt: skip
+    file = where / "test.yml"
+    file.write_text(yaml.safe_dump(test))
+    done = subprocess.run((tool, "test", "rules", str(file)), capture_output=True, text=True, check=False)
+    said = done.stdout + done.stderr
+    assert "alertname" in said or not done.returncode, said
+    return set(re.findall(r"alertname: ?(\w+)", said))
+
+
+def test_a_healthy_cluster_is_silent(tmp_path: Path) -> None:
+    assert not fired(tmp_path, {}, 30)
+    assert not fired(tmp_path, {}, 180)
+
+
+@pytest.mark.parametrize("name", FAULTS)
+def test_an_alert_fires_when_it_should_and_ends_with_its_cause(tmp_path: Path, name: str) -> None:
+    changes, minute = FAULTS[name]
+    assert name not in fired(tmp_path, changes, 29)
+    assert name in fired(tmp_path, changes, minute)
+    well = HEALTHY | {"haop_archive_timestamp_seconds": "12060+60x200"}
+    then = {series: f"{values} {well.get(series, 'stale')}" for series, values in (HEALTHY | changes).items()}
+    assert name not in fired(tmp_path, then, 300)
+
+
+def test_a_pooler_that_is_stopped_is_an_outage(tmp_path: Path) -> None:
+    stopped = {'haop_finding{code="addon-down",severity="warning",node="pooler"}': "_x30 1x170"}
+    assert fired(tmp_path, stopped, 33) == {"HaopPoolerRefused"}
+
+
+def test_every_alert_is_tested_and_asks_for_metrics_that_exist() -> None:
+    assert {*FAULTS} == {*ALERTS}
+    known = {metric.name for metric in METRICS} | {"haop_alert_test"}  # compose/monitoring/monitor.py adds it
+    for name, rule in ALERTS.items():
+        assert {*re.findall(r"haop_\w+", rule["expr"])} <= known, name
+
+
+def test_every_runbook_is_there() -> None:
+    docs = Path(__file__).parents[2] / "docs"
+    for rule in ALERTS.values():
+        url = rule["annotations"]["runbook_url"]
+        page, _, anchor = url.rpartition("/docs/")[2].partition("#")
+        headings = re.findall("^### (.+)$", (docs / page).read_text(), re.MULTILINE)
+        assert not anchor or anchor in {heading.lower().replace(" ", "-") for heading in headings}, url

@@ -1,0 +1,91 @@
+"""`haop drill alert` proves that somebody is told, and says why nobody is."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from haop.control import guarding
+from haop.monitoring import prometheus
+from haop.operations.cluster import Cluster
+from haop.sidecars.monitoring import Monitoring
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import Haop, require_compose
+from tests.monitoring.receiver import Receiver
+from tests.monitoring.support import await_sight, from_containers, told_elsewhere, watched
+
+
+@pytest.fixture(scope="module")
+def receiver() -> Iterator[Receiver]:
+    require_compose()
+    with Receiver(from_containers()).running() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def shop(receiver: Receiver) -> Iterator[Cluster]:
+    with watched(receiver) as cluster:
+        yield cluster
+
+
+def drilled(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, Any]]:
+    """The exit code, and what the last alert has come to."""
+    done = haop("-C", str(shop.project.root), "drill", "alert", *arguments, "--json")
+    return done.code, json.loads(done.out)["alerts"][-1]
+
+
+def test_somebody_is_told_that_there_is_no_primary_and_that_there_is_one_again(
+    haop: Haop, shop: Cluster, receiver: Receiver
+) -> None:
+    before = support.primary_of(shop)
+    code, result = drilled(haop, shop, "no-primary", "--yes")
+    assert (code, result["word"]) == (0, "passed"), result
+    name = shop.project.spec.name
+    assert f"{name}: drill: No node accepts writes" in receiver.titles()
+    assert f"{name}: drill: no longer seen: No node accepts writes" in receiver.titles()
+    print(f"told after {result['told_seconds']:.1f} s")
+    assert result["told_seconds"] < 60
+    assert support.primary_of(shop) == before
+    assert haop("-C", str(shop.project.root), "status").code == 0
+
+
+def test_who_is_not_told_is_named(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+    told_elsewhere(shop, receiver.url, "json://127.0.0.1:9/")  # there nobody listens
+    code, result = drilled(haop, shop, "--heartbeat")
+    assert (code, result["receivers"]) == (3, {"json (address 1)": True, "json (address 2)": False}), result
+    assert "json (address 2) did not accept the message" in result["reason"]
+    told_elsewhere(shop, receiver.url)
+    receiver.broken = True
+    try:
+        code, result = drilled(haop, shop, "--heartbeat")
+    finally:
+        receiver.broken = False
+    assert (code, result["receivers"]) == (3, {"json (address 1)": False}), result
+
+
+def test_who_has_missed_what_another_got_is_told_later(shop: Cluster, receiver: Receiver) -> None:
+    with Receiver(from_containers()).running() as late:
+        late.broken = True
+        told_elsewhere(shop, receiver.url, late.url)
+        with prometheus.drilled(shop, prometheus.TEST):
+            wait_until(lambda: late.refused, deadline=60, waiting_for="the first attempt")
+            late.broken = False
+            wait_until(late.titles, deadline=60, waiting_for="the second attempt")
+    told_elsewhere(shop, receiver.url)
+
+
+def test_a_dead_alertmanager_and_a_dead_guard_are_named(haop: Haop, shop: Cluster) -> None:
+    found = "for i in /proc/[0-9]*; do grep -q ^prometheus-aler $i/comm && kill -STOP ${i#/proc/}; done; true"
+    support.containers(shop).stack.containers.execute(Monitoring.name, "sh", "-c", found, user="9090")
+    code, result = drilled(haop, shop, "--heartbeat")
+    assert (code, result["word"]) == (3, "missed"), result
+    assert "Alertmanager sends nothing" in result["reason"]
+    shop.runtime.kill(Monitoring.name)
+    shop.runtime.start(shop.services()[Monitoring.name])
+    await_sight(shop)
+    guarding.stop(shop.project)
+    code, result = drilled(haop, shop, "--heartbeat")
+    assert (code, result["word"]) == (5, "inconclusive"), result
+    assert "guard" in result["reason"]

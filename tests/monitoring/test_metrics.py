@@ -1,0 +1,130 @@
+"""What Prometheus gets from the guard of a real cluster."""
+
+import json
+import re
+import time
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import psutil
+from prometheus_client.parser import text_string_to_metric_families
+
+from haop.control import guarding
+from haop.errors import DeadlineExceeded
+from haop.monitoring.dashboard import LINES
+from haop.monitoring.metrics import METRICS
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import archived, take
+from tests.conftest import require
+from tests.guard.conftest import await_primary, await_watching
+from tests.monitoring.support import prometheus_of, series
+from tests.monitoring.test_alerts import ALERTS
+from tests.pooler.support import pooler_table
+from tests.support import Quiet
+
+# Of a drill's report, what the metrics show: a real drill on a busy machine need not have the same each time.
+REPORT = {"verdict": "passed", "write_recovery_seconds": 0.25, "lost_writes": 0}
+
+
+@contextmanager
+def eventful(runtime: str, major: int) -> Iterator[Cluster]:
+    """A cluster to which everything has happened."""
+    more = f'times = ["03:00"]\n{pooler_table(runtime)}'
+    with archived(runtime, postgres=require(major, runtime), durability="sync", guard=True, more=more) as cluster:
+        config = cluster.project.root / "haop.toml"
+        config.write_text(re.sub(r"# metrics = \d+", f"metrics = {support.free_ports(1)}", config.read_text()))
+        again = Cluster.of(load(cluster.project.root))
+        up(again, Quiet())
+        await_watching(again)
+        take(again)
+        (again.project.state / "drills").mkdir(exist_ok=True)
+        (again.project.state / "drills" / "20260101T000000-failover.json").write_text(json.dumps(REPORT))
+        old = support.primary_of(again)
+        again.runtime.kill(old)
+        await_primary(again, but=old)
+        wait_until(lambda: again.engine.observe().streams(old), deadline=90, waiting_for=f"{old} to stream")
+        yield again
+
+
+def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
+    """All series by the name of their metric, as a rule names it."""
+    url = f"http://127.0.0.1:{cluster.project.spec.guard.metrics}/metrics"
+    with urllib.request.urlopen(url, timeout=10) as answer:
+        families = text_string_to_metric_families(answer.read().decode())
+        found: dict[str, list[tuple[dict[str, str], float]]] = {}
+        for sample in (sample for family in families for sample in family.samples):
+            found.setdefault(sample.name, []).append((dict(sample.labels), sample.value))
+    return found
+
+
+def test_a_scrape_tells_everything_and_costs_little(runtime: str, major: int) -> None:
+    with eventful(runtime, major) as shop:
+        every_metric_has_a_series(shop)
+        every_expression_has_a_series(shop)
+        it_costs_little(shop)
+        standby = support.standby_of(shop)
+        shop.runtime.pause(standby)
+        try:
+            found = scraped(shop)
+        finally:
+            shop.runtime.resume(standby)
+        assert ({"node": standby}, 0.0) in found["haop_node_up"]
+        assert ({"node": standby}, 0.0) in found["haop_standby_streaming"]
+
+
+def every_metric_has_a_series(shop: Cluster) -> None:
+    found: dict[str, list[tuple[dict[str, str], float]]] = {}
+
+    def missing() -> set[str]:
+        with suppress(OSError):  # the process that answers starts after the guard, and yields to all others
+            found.update(scraped(shop))
+        return {metric.name for metric in METRICS} - found.keys() - without(shop)
+
+    # What costs more comes each minute, and the archive may just be following the new primary.
+    with suppress(DeadlineExceeded):
+        wait_until(lambda: not missing(), deadline=150, pause=5, waiting_for="all metrics")
+    assert not missing()
+    assert found["haop_last_drill_passed"] == [({}, 1.0)]
+    assert found["haop_primaries"] == [({}, 1.0)]
+    assert ({"by": "guard", "outcome": "done"}, 1.0) in found["haop_failovers_total"]
+    assert time.time() - found["haop_last_failover_timestamp_seconds"][0][1] < 600
+
+
+def without(shop: Cluster) -> set[str]:
+    """What this PostgreSQL cannot have."""
+    return set() if shop.runtime.tls else {"haop_certificate_expiry_timestamp_seconds"}
+
+
+def every_expression_has_a_series(shop: Cluster) -> None:
+    """Of the alerts, the dashboard and the documentation, as a real Prometheus sees them."""
+    wanted = {panel.expression for line in LINES for panel in line} | {metric.name for metric in METRICS}
+    wanted |= {name for rule in ALERTS.values() for name in re.findall(r"haop_\w+", rule["expr"])}
+    # Only while there is a problem; only with [monitoring], where the drill has it.
+    wanted -= {"haop_finding", "haop_alert_test", *without(shop)}
+    with prometheus_of(shop) as port:
+
+        def missing() -> set[str]:
+            return {expression for expression in wanted if not series(port, expression)}
+
+        with suppress(DeadlineExceeded):
+            wait_until(lambda: not missing(), deadline=60, pause=2, waiting_for="a series for each expression")
+        assert not missing()
+
+
+def it_costs_little(shop: Cluster) -> None:
+    """On an idle machine a scrape takes a fifth of this limit."""
+    running = guarding.running_guard(shop.project)
+    assert running
+    beside = psutil.Process(running.pid).children(recursive=True)
+    process = next(each for each in beside if "haop.cli.monitoring_process" in each.cmdline())
+    before = sum(process.cpu_times()[:2])
+    for _ in range(50):
+        scraped(shop)
+    seconds = (sum(process.cpu_times()[:2]) - before) / 50
+    print(f"{1000 * seconds:.1f} ms of CPU a scrape")
+    assert seconds < 0.1

@@ -1,0 +1,97 @@
+"""The guard tells somebody what happened, also if he could not be reached at first."""
+
+import io
+import logging
+from pathlib import Path
+
+import pytest
+
+from haop.control import guarding
+from haop.model.finding import Finding, Severity
+from haop.model.notices import Mood, Notice, of_act, of_findings
+from haop.monitoring import sending
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import Haop
+from tests.guard.conftest import await_primary, await_watching
+from tests.monitoring.receiver import Receiver
+from tests.support import Quiet
+
+pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
+
+
+def with_notices(cluster: Cluster, url: str) -> Cluster:
+    root = cluster.project.root
+    config, env = root / "haop.toml", root / ".env"
+    config.write_text(config.read_text().replace("# [notify]", "[notify]"))
+    env.write_text(f"{env.read_text()}NOTIFY_URLS='{url}'\n")
+    return Cluster.of(load(root))
+
+
+def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(runtime: str, haop: Haop) -> None:
+    with support.folder() as folder, Receiver().running() as receiver, Receiver().running() as other:
+        made = support.make_project(folder / "shop", runtime=runtime, guard=True)
+        with support.running(with_notices(made, f"{other.url} {receiver.url}")) as shop:
+            assert haop("-C", str(shop.project.root), "notify", "test").code == 0
+            assert receiver.titles() == [f"{shop.project.spec.name}: a test"]
+            await_watching(shop)
+            receiver.broken, old = True, support.primary_of(shop)
+            shop.runtime.kill(old)
+            new = await_primary(shop, but=old)
+            wait_until(lambda: receiver.refused, deadline=60, waiting_for="the first attempt")
+            receiver.broken = False
+            name = shop.project.spec.name
+            back = f"{name}: {old} follows the primary again"
+            wait_until(
+                lambda: back in receiver.titles() and back in other.titles(), deadline=120, waiting_for="both messages"
+            )
+            assert receiver.titles()[1:] == other.titles()[1:] == [f"{name}: {new} is the primary now", back]
+            guarding.stop(shop.project)
+            (shop.project.state / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
+            up(shop, Quiet())
+            late = f"{name}: the guard started late"
+            wait_until(lambda: late in receiver.titles(), deadline=120, waiting_for="the message of the next guard")
+
+
+def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
+    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", Mood.BAD)
+    assert sending.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
+    program.write_text('#!/bin/sh\necho "$1|$2" >"$0.told"\n')
+    program.chmod(0o700)
+    assert sending.send(1, f"exec://{program}", notice) == ("exec (address 1)", True)
+    assert program.with_suffix(".told").read_text() == "shop: a title|a $(text)\n"
+
+
+@pytest.mark.parametrize("url", ["https://example.com/services/SECRET", "slack://a/b/SECRET!", "SECRET"])
+def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = io.StringIO()
+    monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
+    name, received = sending.send(1, url, Notice("a title", "", Mood.BAD))
+    assert not received
+    assert "SECRET" not in name + log.getvalue()
+
+
+def test_what_is_worth_a_message() -> None:
+    assert of_act("shop", "up", "done", None, None) is None
+    told = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
+    assert told
+    assert (told.title, told.text, told.mood) == (
+        "shop: db2 is the primary now",
+        "db1: its process ended",
+        Mood.WARNING,
+    )
+
+
+def test_a_problem_is_told_when_it_begins_and_when_it_ends() -> None:
+    bad = Finding(code="backup-failed", severity=Severity.ERROR, node="backup", message="no space", hint="haop backup")
+    small = Finding(code="drill-overdue", severity=Severity.INFO, message="a drill is overdue")
+    ((key, problem, notice),) = of_findings("shop", {}, [bad, small])
+    assert (key, problem, notice.title) == ("backup-failed backup", "no space", "shop: no space")
+    assert of_findings("shop", {key: "no space"}, [bad]) == ()
+    slow = Finding(code="lagging", severity=Severity.WARNING, node="db2", message="db2 lags")
+    assert [notice.mood for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [Mood.WARNING]
+    ((key, problem, notice),) = of_findings("shop", {key: "no space"}, [])
+    assert (key, problem, notice.title) == ("backup-failed backup", None, "shop: solved: no space")

@@ -1,0 +1,72 @@
+"""Prometheus beside Patroni: the same alerts and the same drill, with the metrics of the watchers."""
+
+import json
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from haop.monitoring import prometheus
+from haop.monitoring.dashboard import LINES
+from haop.operations.cluster import Cluster
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import take
+from tests.conftest import Haop, require_compose
+from tests.monitoring.receiver import Receiver
+from tests.monitoring.support import watched
+from tests.monitoring.test_alerts import ALERTS
+
+# What no watcher knows (commands run on the machines of the operators, and certificates last for ten years), and what
+# there is after a failover only.
+UNKNOWN = {
+    "haop_finding", "haop_certificate_expiry_timestamp_seconds", "haop_last_failover_timestamp_seconds",
+    "haop_last_drill_timestamp_seconds", "haop_replication_lag_seconds",
+}  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def receiver() -> Iterator[Receiver]:
+    require_compose()
+    with Receiver().running() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def shop(receiver: Receiver) -> Iterator[Cluster]:
+    with support.folder() as folder:
+        tables = f'exporter = true\n[backup]\nrepository = "{folder}"\ntimes = ["03:00"]'
+        settings = {"archive_mode": "on", "archive_command": "true"}
+        with watched(receiver, tables, runtime="hosts", durability="sync", parameters=settings) as cluster:
+            take(cluster)
+            yield cluster
+
+
+def test_every_expression_has_a_series(shop: Cluster) -> None:
+    expressions = {panel.expression for line in LINES for panel in line} | {rule["expr"] for rule in ALERTS.values()}
+    wanted = {name for expression in expressions for name in re.findall(r"haop_\w+", expression)} - UNKNOWN
+    wanted |= {"pg_up == 1", "pg_stat_database_xact_commit"}
+
+    def missing() -> set[str]:
+        return {expression for expression in wanted if not prometheus.ask(shop, expression)}
+
+    wait_until(lambda: not missing(), deadline=90, pause=5, waiting_for="a series for each expression")
+
+
+def test_a_frozen_standby_is_told_and_the_end_of_it(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+    done = haop("-C", str(shop.project.root), "drill", "alert", "standby-not-streaming", "--yes", "--json")
+    (test, result) = json.loads(done.out)["alerts"]
+    assert (done.code, test["word"], result["word"]) == (0, "passed", "passed"), done.out
+    standby = support.standby_of(shop)
+    assert f"{shop.project.spec.name}: drill: {standby} does not receive what the primary writes" in receiver.titles()
+
+
+def test_who_watches_from_outside_hears_the_heart(receiver: Receiver, shop: Cluster) -> None:
+    assert shop.project.spec.places
+    wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
+
+
+def test_a_switchover_is_told(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+    assert haop("-C", str(shop.project.root), "switchover", "--yes").code == 0
+    title = f"{shop.project.spec.name}: A standby has replaced the primary; see haop events"
+    wait_until(lambda: title in receiver.titles(), deadline=90, waiting_for="the message")

@@ -1,0 +1,110 @@
+"""A cluster with a pooler, and applications that write through it."""
+
+import shutil
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+
+import psycopg
+import pytest
+
+from haop.operations import dsn
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import REQUIRED
+
+
+@dataclass
+class Client:
+    """Writes in transactions of two statements, as an application does."""
+
+    conninfo: str
+    written: int = 0
+    longest: float = 0.0  # from the first attempt of a transaction to its success
+    errors: list[str] = field(default_factory=list)
+
+    def run(self, until: threading.Event) -> None:
+        """Until the event is set; a new connection after each error."""
+        link, begun = None, time.monotonic()
+        while not until.wait(0.005):
+            try:
+                link = link or connect(self.conninfo)
+                with link.transaction():
+                    link.execute("INSERT INTO pooled VALUES (1)")
+                    link.execute("SELECT 1")
+                self.written += 1
+                self.longest = max(self.longest, time.monotonic() - begun)
+                begun = time.monotonic()
+            except psycopg.Error as error:
+                self.errors.append(str(error))
+                link = None
+        if link is not None:
+            link.close()
+
+
+def connect(conninfo: str) -> "psycopg.Connection[tuple[object, ...]]":
+    """A session of the application, which keeps no prepared statement."""
+    return psycopg.connect(conninfo, autocommit=True, prepare_threshold=None)
+
+
+def through(cluster: Cluster, *, read: bool = False) -> str:
+    """How an application connects through the pooler."""
+    return dsn.libpq(dsn.through_pooler(cluster, read=read, network=False, show_password=True))
+
+
+@contextmanager
+def clients(conninfo: str, count: int = 10) -> Iterator[list[Client]]:
+    """So many of them at work."""
+    until, found = threading.Event(), [Client(conninfo) for _ in range(count)]
+    threads = [threading.Thread(target=client.run, args=(until,)) for client in found]
+    for thread in threads:
+        thread.start()
+    try:
+        wait_until(lambda: all(client.written for client in found), deadline=30, waiting_for="their first writes")
+        yield found
+    finally:
+        until.set()
+        for thread in threads:
+            thread.join()
+
+
+def await_writes(at_work: Sequence[Client]) -> None:
+    """Until each has written in a transaction that began after this call."""
+    before = [client.written + 1 for client in at_work]
+    wait_until(
+        lambda: all(client.written > count for client, count in zip(at_work, before, strict=True)),
+        deadline=60, waiting_for="every client to write again",
+    )  # fmt: skip
+
+
+@contextmanager
+def pooled(runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None) -> Iterator[Cluster]:
+    """A running cluster with a pooler that answers, and a table `pooled`."""
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime=runtime, guard=guard, parameters=parameters)
+        config = made.project.root / "haop.toml"
+        config.write_text(config.read_text() + pooler_table(runtime))
+        with support.running(Cluster.of(load(made.project.root))) as cluster:
+            statement = "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC"
+            support.sql(cluster, support.primary_of(cluster), statement, database="shop")
+            wait_until(lambda: answers(through(cluster)), deadline=30, waiting_for="the pooler")
+            yield cluster
+
+
+def pooler_table(runtime: str) -> str:
+    """For the end of `haop.toml`; a skip where it cannot run."""
+    if runtime == "local" and not shutil.which("pgbouncer", path="/usr/sbin:/usr/bin"):
+        (pytest.fail if "pgbouncer" in REQUIRED else pytest.skip)("pgbouncer is not on this machine")
+    return f"\n[pooler]\nport = {support.free_ports(1)}\n"
+
+
+def answers(conninfo: str) -> bool:
+    """Whether a session can be opened."""
+    with suppress(psycopg.Error):
+        connect(conninfo).close()
+        return True
+    return False

@@ -1,0 +1,156 @@
+"""Clients of the pooler while the primary changes: a switchover costs none an error."""
+
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from haop.errors import HaopError
+from haop.model.table import SpecError, Table
+from haop.operations import switchover
+from haop.operations.cluster import Cluster
+from haop.operations.pooler import Pooled
+from haop.operations.up import up
+from haop.project import load
+from haop.sidecars.pooler import Pooler
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import Haop
+from tests.pooler.support import await_writes, clients, connect, pooled, through
+from tests.support import Quiet
+
+pytestmark = pytest.mark.every_engine
+
+
+@pytest.fixture(scope="module")
+def shop(runtime: str) -> Iterator[Cluster]:
+    with pooled(runtime) as cluster:
+        yield cluster
+
+
+def move(cluster: Cluster, *, force: bool = False) -> None:
+    switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
+
+
+def test_a_switchover_costs_no_client_an_error(shop: Cluster) -> None:
+    old = support.primary_of(shop)
+    with clients(through(shop)) as at_work:
+        move(shop)
+        await_writes(at_work)
+    assert support.primary_of(shop) != old
+    assert not [error for client in at_work for error in client.errors]
+    print(f"longest transaction: {max(client.longest for client in at_work):.3f} s")
+
+
+@pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
+def test_its_drill_costs_none_either(haop: Haop, shop: Cluster, drill: str) -> None:
+    old = support.primary_of(shop)
+    with clients(through(shop)) as at_work:
+        done = haop("-C", str(shop.project.root), "drill", "run", drill, "--yes")
+        await_writes(at_work)
+    assert support.primary_of(shop) != old, done
+    assert not [error for client in at_work for error in client.errors]
+
+
+def test_an_open_transaction_refuses_it_and_nobody_waits_longer(shop: Cluster) -> None:
+    old = support.primary_of(shop)
+    with clients(through(shop), 3) as at_work, connect(through(shop)) as sleepy:
+        sleepy.execute("BEGIN")
+        sleepy.execute("SELECT length('a secret')")
+        with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop, .* s \(SELECT length\(\.\.\.\)"):
+            move(shop)
+        await_writes(at_work)
+        assert support.primary_of(shop) == old
+        move(shop, force=True)
+        assert support.primary_of(shop) != old
+        with pytest.raises(psycopg.OperationalError):
+            sleepy.execute("COMMIT")
+    assert not [error for client in at_work for error in client.errors]
+
+
+def test_reads_have_a_standby_while_there_is_one(shop: Cluster) -> None:
+    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
+    shop.runtime.kill(support.standby_of(shop))
+    wait_until(lambda: reads_from_standby(shop) is False, deadline=30, waiting_for="reads from the primary")
+    up(shop, Quiet())
+    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby again")
+
+
+def reads_from_standby(cluster: Cluster) -> bool | None:
+    """Whether a standby answers reads; None if a session was just lost."""
+    try:
+        with connect(through(cluster, read=True)) as link:
+            ((standby,),) = link.execute("SELECT pg_is_in_recovery()").fetchall()
+    except psycopg.Error:
+        return None
+    return bool(standby)
+
+
+def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
+    """As in each switchover, only for longer."""
+    if shop.engine.promotes_itself:
+        pytest.skip("Patroni leaves no standby without a primary")
+    standby, looks = support.standby_of(shop), set[tuple[object, ...]]()
+    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
+
+    def looked_again() -> bool:
+        assert reads_from_standby(shop)
+        looks.update(support.sql(shop, standby, "SELECT pid FROM pg_stat_activity WHERE application_name = 'pooler'"))
+        return len(looks) >= 3
+
+    shop.runtime.stop(support.primary_of(shop))
+    try:
+        wait_until(looked_again, deadline=60, pause=0.2, waiting_for="the pooler to look at the standby three times")
+    finally:
+        up(shop, Quiet())
+
+
+def test_a_pause_that_nobody_ends_ends_by_itself(shop: Cluster) -> None:
+    with clients(through(shop), 3) as at_work:
+        for each in Pooled.of(shop):
+            each.hold()
+        await_writes(at_work)
+    assert min(client.longest for client in at_work) > 1, "they have waited"
+    assert not [error for client in at_work for error in client.errors]
+
+
+def test_the_timer_of_an_earlier_pause_ends_no_later_one(shop: Cluster) -> None:
+    """It outlives a pooler that is killed."""
+    first, *_ = Pooled.of(shop)
+    assert not first.runtime.run_script(first.service, "hold", "30", "600").strip()
+    try:
+        first.runtime.run_script(first.service, "expire", "0")
+        with pytest.raises(psycopg.errors.ConnectionTimeout):
+            connect(make_conninfo(through(shop), connect_timeout=2)).close()
+    finally:
+        first.resume()
+    connect(through(shop)).close()
+
+
+def test_more_connections_make_a_larger_pool_and_cost_no_client_an_error(runtime: str) -> None:
+    with pooled(runtime, parameters={"max_connections": "30"}) as small, clients(through(small), 3) as at_work:
+        config = small.project.root / "haop.toml"
+        config.write_text(re.sub(r"(?m)^(.?max_connections.*)30", r"\g<1>60", config.read_text()))
+        up(Cluster.of(load(small.project.root)), Quiet(), lambda _plan: True)
+        with ExitStack() as until:
+            for _ in range(9):  # the pool had 6 sessions
+                until.enter_context(connect(through(small))).execute("BEGIN")
+            await_writes(at_work)
+    assert not [error for client in at_work for error in client.errors]
+
+
+@pytest.mark.parametrize("seconds", ["0s", "31s", "soon"])
+def test_a_pause_has_a_limit(seconds: str) -> None:
+    with pytest.raises(SpecError, match="pause_timeout"):
+        Pooler.from_table(Table("pooler", {"pause_timeout": seconds}), given=True)
+
+
+def test_only_ordinary_roles_get_in(shop: Cluster) -> None:
+    admin = shop.accounts.admin
+    with pytest.raises(psycopg.OperationalError):
+        psycopg.connect(make_conninfo(through(shop), user=admin.user, password=admin.password))
+    with connect(through(shop)) as link, pytest.raises(psycopg.errors.InsufficientPrivilege):
+        link.execute("SELECT * FROM haop_pooler.credentials('shop')")

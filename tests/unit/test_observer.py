@@ -1,0 +1,18 @@
+"""When a drill says that two nodes were primary."""
+
+import time
+
+from haop.drills.ledger import Ledger
+from haop.drills.observer import Observer
+from haop.model.server import Role
+from haop.postgres.connection import Login
+
+
+def test_the_last_answer_of_a_dead_primary_makes_no_second_one() -> None:
+    ledger = Ledger()
+    observer = Observer(ledger, {}, Login(user="postgres", password=""))
+    for name in ("db1", "db1", "db2", "db2"):
+        observer.record(name, time.monotonic(), Role.PRIMARY, 1)
+    assert not ledger.moments
+    observer.record("db1", time.monotonic(), Role.PRIMARY, 1)
+    assert [each.event for each in ledger.moments] == ["two nodes answer as primary"]
