@@ -208,9 +208,21 @@ def test_up_starts_the_primary_while_a_former_one_waits_for_it(shop: Cluster) ->
 def test_a_former_primary_that_stopped_cleanly_has_nothing_to_rewind(shop: Cluster) -> None:
     old = support.primary_of(shop)
     shop.runtime.stop(old)
-    failover.execute(shop, None, silent)
+    new, last = failover.execute(shop, None, silent).node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
+    support.sql(shop, new, "CHECKPOINT")
+    before = support.sql(shop, new, last)
     assert "nothing to rewind" in rejoin.execute(shop, old, silent)
+    assert support.sql(shop, new, last) == before, "a checkpoint of a large database takes minutes"
     replayed(shop, old, "after_following")
+
+
+def test_a_former_primary_whose_shutdown_nobody_has_received_is_rewound(shop: Cluster) -> None:
+    old = support.primary_of(shop)
+    support.cut_stream(shop, support.standby_of(shop))
+    shop.runtime.stop(old)
+    support.promote_without_salvage(shop)
+    assert "rewind: diverged at" in rejoin.execute(shop, old, silent)
+    replayed(shop, old, "after_the_rewind")
 
 
 def test_a_former_primary_that_comes_back_unfenced_becomes_a_standby_by_itself(shop: Cluster) -> None:
