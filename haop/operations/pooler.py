@@ -54,15 +54,15 @@ class Pooled:
         except HaopError as error:  # its clients get errors in any case
             _LOG.warning("the pooler's clients do not wait: %s", error.message)
             return
-        if blocked.strip():
-            primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
-            open_ones = pooling.blocking(primary.endpoint, admin, spec.database, seconds, end=force) if primary else ()
-            if not (force and open_ones):
-                what = "; ".join(open_ones) or "it has ended by now"
-                raise HaopError(
-                    f"the pooler waits for a transaction, which --force would end: {what}", hint="try again"
-                )
-            self.hold()
+        if not blocked.strip():
+            return
+        primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
+        open_ones = pooling.blocking(primary.endpoint, admin, spec.database, seconds, end=force) if primary else ()
+        if not force:
+            what = "; ".join(open_ones) or "it has ended by now"
+            message = f"the pooler waits for a transaction, which haop switchover --force would end: {what}"
+            raise HaopError(message, hint="try again")
+        self.hold()  # also if none was found: the pooler of another host has waited for the same, and was first
 
     def resume(self) -> None:
         """Let transactions begin."""

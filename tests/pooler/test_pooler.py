@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import psycopg
 import pytest
@@ -10,10 +10,11 @@ from psycopg.conninfo import make_conninfo
 
 from haop.errors import HaopError
 from haop.model.table import SpecError, Table
-from haop.operations import switchover
+from haop.operations import rebuild, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.pooler import Pooled
 from haop.operations.up import up
+from haop.postgres import pooling
 from haop.project import load
 from haop.sidecars.pooler import Pooler
 from haop.waiting import wait_until
@@ -69,6 +70,38 @@ def test_an_open_transaction_refuses_it_and_nobody_waits_longer(shop: Cluster) -
         with pytest.raises(psycopg.OperationalError):
             sleepy.execute("COMMIT")
     assert not [error for client in at_work for error in client.errors]
+
+
+def test_force_goes_on_if_another_has_ended_the_transaction(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As the pooler of another host may have."""
+    old = support.primary_of(shop)
+    with connect(through(shop)) as sleepy:
+        sleepy.execute("BEGIN")
+
+        def ended_already(*_: object, **__: object) -> tuple[str, ...]:
+            sleepy.close()
+            return ()
+
+        monkeypatch.setattr(pooling, "blocking", ended_already)
+        move(shop, force=True)
+    assert support.primary_of(shop) != old
+
+
+def test_writes_come_back_from_a_standby_that_was_promoted_by_mistake(shop: Cluster) -> None:
+    if shop.engine.promotes_itself:
+        pytest.skip("Patroni demotes it by itself")
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+
+    def leads_to(node: str) -> bool:
+        with suppress(psycopg.Error), connect(through(shop)) as link:
+            return link.execute("SHOW cluster_name").fetchall() == [(node,)]
+        return False
+
+    support.sql(shop, standby, "SELECT pg_promote()")
+    wait_until(lambda: leads_to(standby), deadline=60, waiting_for="the pooler to follow the promotion")
+    shop.runtime.stop(standby)
+    rebuild.execute(shop, standby, Quiet())
+    wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 
 def test_reads_have_a_standby_while_there_is_one(shop: Cluster) -> None:
