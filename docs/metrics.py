@@ -15,8 +15,9 @@ HEAD = """\
 
 <!-- Written by docs/metrics.py. Do not edit: change haop/monitoring/metrics.py, then run it again. -->
 
-The guard answers [Prometheus](https://prometheus.io/) at `http://127.0.0.1:9788/metrics`; `guard.metrics` in
-`haop.toml` has the port. `haop metrics` prints the same; `haop metrics --rules` prints alerts, and how to scrape it.
+With `guard.metrics = 9788` in `haop.toml` the guard answers [Prometheus](https://prometheus.io/) at
+`http://127.0.0.1:9788/metrics`. `haop metrics` prints the same; `haop metrics --rules` prints alerts, and how to
+scrape it.
 """
 
 

@@ -54,7 +54,7 @@ class Between(BaseHTTPRequestHandler):
 
     def do_GET(self):
         """The metrics; an error if nobody has them."""
-        drill = drilled()
+        drill, *_ = drilled() or [None]
         if drill == "guard-absent":
             self.answer(503, b"a drill of the alerts")
             return
@@ -107,7 +107,8 @@ def metrics():
 def tell(alert):
     """Send it to all addresses at once; whether anybody has received it. After 10 s Alertmanager tries again."""
     over, notes = alert["status"] == "resolved", alert["annotations"]
-    title = f"{os.environ['HAOP_CLUSTER']}: {'drill: ' if drilled() else ''}{'no longer seen: ' if over else ''}"
+    provoked = alert["labels"]["alertname"] in drilled()  # any other is real, also during a drill
+    title = f"{os.environ['HAOP_CLUSTER']}: {'drill: ' if provoked else ''}{'no longer seen: ' if over else ''}"
     mood = "success" if over else "failure" if alert["labels"]["severity"] == "critical" else "warning"
 
     def send(address):
@@ -146,12 +147,12 @@ def repeat(alert, sent, send):
 
 
 def drilled():
-    """The alert that `haop drill alert` provokes now; None also after one that was killed."""
+    """What `haop drill alert` does now, then the alerts that this causes; nothing also after one that was killed."""
     drill = STATE / "drill"
     try:
-        return drill.read_text(encoding="utf-8").strip() if time.time() - drill.stat().st_mtime < 300 else None
+        return drill.read_text(encoding="utf-8").split() if time.time() - drill.stat().st_mtime < 300 else []
     except OSError:
-        return None
+        return []
 
 
 def beat():

@@ -141,11 +141,12 @@ class Gathering:
             name = b64decode(each["key"]).decode().removeprefix(self.folder)
             if self.newest.get(name, (None,))[0] != each["mod_revision"]:
                 self.newest[name] = each["mod_revision"], now
-            if now - self.newest[name][1] < STALE_SECONDS:
+            # What the archive has left are times: that they grow old is what its alerts wait for.
+            if now - self.newest[name][1] < STALE_SECONDS or name in self.watchers.keys() - self.rest.keys():
                 yield from json.loads(b64decode(each["value"]))
         silent = {
             watcher for name, watcher in self.watchers.items()
-            if now - self.newest[name][1] > STALE_SECONDS and "xlog" in found.get(name, {"xlog": None})
+            if now - self.newest[name][1] > STALE_SECONDS and "xlog" in found.get(name, {})
         }  # fmt: skip
         for watcher in silent:
             yield "haop_finding", {"code": "guard-stalled", "severity": "error", "node": watcher}, 1

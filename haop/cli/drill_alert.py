@@ -44,6 +44,7 @@ def alert(
     sync-degraded          freezes all standbys; only with durability sync
     connections-full       takes almost all connections of the primary
     deadlocks              lets sessions wait for each other
+    pooler-refused         freezes the pooler: its clients wait for about two minutes
 
     \b
     Exit codes:

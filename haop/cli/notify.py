@@ -22,17 +22,18 @@ def test(ctx: typer.Context) -> None:
     """Send a message to every address in .env.
 
     \b
-    Exit codes: 0 sent, 1 an address failed, 2 there is none.
+    Exit codes: 0 sent, 1 an address failed, 2 there is none, or haop.toml asks for no messages.
 
     \b
     Examples:
       haop notify test
     """
     from haop.cli.console import OUT
-    from haop.errors import HaopError
+    from haop.errors import HaopError, Refused
     from haop.model.notices import Mood, Notice
     from haop.model.notify import EXAMPLES
     from haop.monitoring import sending
+    from haop.sidecars.monitoring import Monitoring
 
     project = load_project(ctx)
     name = project.spec.name
@@ -42,6 +43,9 @@ def test(ctx: typer.Context) -> None:
         Mood.GOOD,
     )
     urls = sending.addresses(project.secrets().values)
+    if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
+        hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"
+        raise Refused("nobody would send a message after a failover", hint=hint)
     results = [sending.send(number, url, notice) for number, url in enumerate(urls, start=1)]
     for address, received in results:
         OUT.print(f"{'sent' if received else 'not sent'} to {address}", highlight=False, markup=False, soft_wrap=True)

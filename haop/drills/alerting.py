@@ -82,10 +82,10 @@ def drill(cluster: Cluster, provocation: Provocation, progress: Progress) -> Res
 
 
 def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) -> Result:
-    name, begun = provocation.name, SYSTEM_CLOCK.now()
+    name, alerts, begun = provocation.name, (provocation.alert, *provocation.also), SYSTEM_CLOCK.now()
     with (
         progress.step(f"{name}: {provocation.does}; wait for the message"),
-        prometheus.drilled(cluster, name), _broken(cluster, provocation),
+        prometheus.drilled(cluster, name, *alerts), _broken(cluster, provocation),
     ):  # fmt: skip
         told = _await(cluster, provocation.alert, "firing", begun, _deadline(cluster, provocation))
         if not told:
@@ -102,7 +102,7 @@ def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) ->
     )  # fmt: skip
     if reason or provocation.lasts:
         return result
-    with progress.step(f"{name}: wait for the message that it is over"), prometheus.drilled(cluster, "over"):
+    with progress.step(f"{name}: wait for the message that it is over"), prometheus.drilled(cluster, "over", *alerts):
         over = _await(cluster, provocation.alert, "resolved", ended, _OVER_SECONDS)
     if not over:
         return replace(result, word=Word.MISSED, reason="nobody was told that it is over")

@@ -17,6 +17,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres import breaking
 from haop.postgres.answers import Unanswered
 from haop.postgres.connection import connected, opened
+from haop.sidecars.pooler import Pooler
 from haop.waiting import meanwhile
 
 _DEADLOCKS = 12
@@ -29,6 +30,7 @@ class Provocation:
 
     name: str
     alert: str  # in templates/alerts.yml
+    also: tuple[str, ...] = ()  # other alerts that the same fault may cause
     does: str
     patience: int  # seconds that its rule waits
     broken: Callable[[Cluster], AbstractContextManager[None]]
@@ -132,11 +134,11 @@ PROVOCATIONS = (
     ),
     Provocation(
         name="standby-not-streaming", alert="HaopStandbyNotStreaming", patience=60, broken=_without_standby,
-        does="freezes a standby",
+        does="freezes a standby", also=("HaopSyncDegraded",),
     ),
     Provocation(
         name="sync-degraded", alert="HaopSyncDegraded", patience=30, broken=_without_standbys,
-        does="freezes all standbys",
+        does="freezes all standbys", also=("HaopStandbyNotStreaming",),
     ),
     Provocation(
         name="connections-full", alert="HaopConnectionsFull", patience=60, broken=_crowded,
@@ -146,13 +148,21 @@ PROVOCATIONS = (
         name="deadlocks", alert="HaopDeadlocks", patience=0, broken=_deadlocked, lasts="an hour",
         does=f"lets {2 * _DEADLOCKS} sessions wait for each other in pairs",
     ),
+    Provocation(  # the guard tries the pooler once a minute
+        name="pooler-refused", alert="HaopPoolerRefused", patience=90 + 60, does="freezes the pooler",
+        broken=lambda cluster: _frozen(cluster, Pooler.name),
+    ),
 )  # fmt: skip
 
 
 def possible(cluster: Cluster) -> tuple[Provocation, ...]:
     """Those that this cluster can have."""
     spec = cluster.project.spec
-    never = {"sync-degraded": spec.durability is not Durability.SYNC, "no-primary": cluster.engine.promotes_itself}
+    never = {
+        "sync-degraded": spec.durability is not Durability.SYNC,
+        "no-primary": cluster.engine.promotes_itself,
+        "pooler-refused": Pooler.name not in spec.sidecars,
+    }
     return tuple(each for each in PROVOCATIONS if not never.get(each.name))
 
 

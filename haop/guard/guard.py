@@ -32,6 +32,7 @@ from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.wal_position import WalPosition
 from haop.model.lsn import Lsn
+from haop.model.notify import HEARTBEAT
 from haop.model.probe import NoAnswer
 from haop.model.service import State
 from haop.operations.cluster import Cluster
@@ -75,8 +76,8 @@ class Guard:
         self._position = WalPosition.parse(guarding.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
-        spec = self._cluster.project.spec
-        if spec.guard.metrics or spec.notify or Monitoring.name in spec.sidecars:
+        spec, beats = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
+        if spec.guard.metrics or spec.notify or beats or Monitoring.name in spec.sidecars:
             run_supervised("monitoring", self._tell_others, until, self._problems)
         while not until.is_set():
             try:

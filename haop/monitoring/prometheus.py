@@ -34,13 +34,13 @@ def firing(cluster: Cluster) -> frozenset[str]:
 
 
 @contextmanager
-def drilled(cluster: Cluster, alert: str) -> Iterator[None]:
-    """Let its messages say while the context is open that a drill provokes them; if haop is killed, for five minutes.
+def drilled(cluster: Cluster, drill: str, *alerts: str) -> Iterator[None]:
+    """Let these alerts say while the context is open that a drill provokes them; if haop is killed, for five minutes.
 
     Raises:
         HaopError: its container does not run.
     """
-    _run(cluster, "drill", alert)
+    _run(cluster, "drill", drill, *alerts)
     try:
         yield
     finally:

@@ -73,6 +73,7 @@ def test_who_has_missed_what_another_got_is_told_later(shop: Cluster, receiver: 
             wait_until(lambda: late.refused, deadline=60, waiting_for="the first attempt")
             late.broken = False
             wait_until(late.titles, deadline=60, waiting_for="the second attempt")
+        assert "drill:" not in late.titles()[0], "this drill has not said that it causes that alert"
     told_elsewhere(shop, receiver.url)
 
 

@@ -18,6 +18,7 @@ from tests import support
 from tests.conftest import Haop
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.receiver import Receiver
+from tests.monitoring.support import telling
 from tests.support import Quiet
 
 pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
@@ -54,6 +55,16 @@ def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(ru
             up(shop, Quiet())
             late = f"{name}: the guard started late"
             wait_until(lambda: late in receiver.titles(), deadline=120, waiting_for="the message of the next guard")
+
+
+def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(folder: Path, haop: Haop) -> None:
+    with Receiver().running() as receiver:
+        made = support.make_project(folder / "shop", guard=True)
+        with support.running(telling(made, receiver.url)) as shop:
+            done = haop("-C", str(shop.project.root), "notify", "test")
+            assert (done.code, receiver.titles()) == (2, [])
+            assert "add [notify]" in done.err
+            wait_until(lambda: receiver.beats, deadline=120, waiting_for="a heartbeat")
 
 
 def test_a_program_gets_title_and_text(tmp_path: Path) -> None:

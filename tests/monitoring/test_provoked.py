@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import PurePosixPath
 
 from haop.control import guard_hold
+from haop.control.audit import record
 from haop.drills import provocations
 from haop.errors import HaopError
 from haop.monitoring import prometheus
@@ -83,7 +84,8 @@ def drilled(shop: Cluster) -> Iterator[None]:
     """As `haop drill alert` provokes them."""
     for each in (*provocations.PROVOCATIONS, provocations.TEST):
         with prometheus.drilled(shop, each.name), each.broken(shop):
-            wait_until(lambda: each.alert in told(shop), deadline=60, pause=0.5, waiting_for=each.alert)  # noqa: B023
+            record(shop.project, "test", each.name)  # the guard looks closer after each event, else only once a minute
+            wait_until(lambda: each.alert in told(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
     yield
 
 

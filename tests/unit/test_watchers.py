@@ -43,3 +43,15 @@ def test_a_watcher_that_leaves_nothing_new_is_told(metrics: Any, monkeypatch: py
     assert told(db1="3", db2="1") == [("disk", "db1"), ("haop_finding", "watch-b")]
     up["db2"] = {}  # a node that is down is told by other alerts
     assert told(db1="3", db2="1") == [("disk", "db1")]
+
+
+def test_the_last_time_of_an_archive_that_has_stopped_stays(metrics: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its alert waits until that time is seven minutes ago."""
+    clock = SimpleNamespace(now=1000.0)
+    monkeypatch.setattr(metrics, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    settings = {"port": 0, "secret": "", "folder": "/f/", "rest": {}, "sync": False, "watchers": {"backup": "watch-a"}}
+    gathering, series = metrics.Gathering(None, settings), [["haop_archive_timestamp_seconds", {}, 5]]
+    left = [{"key": metrics.encoded("/f/backup"), "value": metrics.encoded(json.dumps(series)), "mod_revision": "1"}]
+    assert [*gathering.of_watchers(left, {})] == series
+    clock.now += 600
+    assert [*gathering.of_watchers(left, {})] == series
