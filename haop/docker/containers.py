@@ -36,6 +36,10 @@ class Containers(Contents):
     def _ended(self) -> dict[int, float]:
         return {}  # first processes of containers, and when they were first seen to have ended
 
+    @cached_property
+    def _digests(self) -> dict[str, str]:
+        return {}  # by the ID of the image, which stands for its content
+
     def start(self, service: str) -> None:
         """Start a container, unless it is running. One that waits for a restart by Docker is started at once."""
         found = self.inspect(service)
@@ -237,10 +241,12 @@ class Containers(Contents):
         return True
 
     def digest(self, image: str) -> str:
-        """The registry's digest of an image; its ID if it came from no registry."""
-        with translated(f"inspect the image {image}"):
-            digests = self.client.inspect_image(image)["RepoDigests"]  # type: ignore[no-untyped-call]
-        return str(digests[0]).partition("@")[2] if digests else image
+        """The registry's digest of the image with this ID; the ID if it came from no registry."""
+        if image not in self._digests:
+            with translated(f"inspect the image {image}"):
+                digests = self.client.inspect_image(image)["RepoDigests"]  # type: ignore[no-untyped-call]
+            self._digests[image] = str(digests[0]).partition("@")[2] if digests else image
+        return self._digests[image]
 
     def have_networks(self, *names: str) -> bool:
         """Whether all of these networks exist."""
