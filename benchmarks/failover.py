@@ -170,14 +170,12 @@ def once(one: Side, cell: str, first: int) -> Run:
             command = time.monotonic() - fault_at
         promoted_at = ledger.await_first(gaps.WRITER, one.nodes[new].port, seconds=RECOVERY_SECONDS)
         time.sleep(COOL_DOWN_SECONDS)
-        if cell == "hang":
-            one.resume(old, hung)
-            time.sleep(WATCH_SECONDS)
+        whole_at = watch_resumed(one, old, hung) if cell == "hang" else None
     begun = fault_at if one.alone else time.monotonic()
     if cell != "switchover":
         one.bring_back(old, new)
     primary = one.await_ready(REDUNDANCY_SECONDS)
-    redundant = time.monotonic() - begun
+    redundant = (whole_at or time.monotonic()) - begun
     if primary != new:
         raise Refused(f"{primary} was primary in the end, after {new} had acknowledged writes")
     seen = gaps.seen(ledger, side.survivors(one, primary), one.nodes[old].port, promoted_at)
@@ -186,6 +184,17 @@ def once(one: Side, cell: str, first: int) -> Run:
         one.name, one.version, cell, seen=seen, command=command, redundant=redundant, account=account,
         after_end=None if ended is None else seen.first_after - ended, after_fault=seen.first_after - fault_at,
     )  # fmt: skip
+
+
+def watch_resumed(one: Side, node: str, hung: list[psutil.Process]) -> float | None:
+    """Let it go on, and the clients, too. Returns when redundancy was back, of a side that restores it by itself."""
+    one.resume(node, hung)
+    end, whole_at = time.monotonic() + WATCH_SECONDS, None
+    if one.alone:
+        one.await_ready(REDUNDANCY_SECONDS)
+        whole_at = time.monotonic()
+    time.sleep(max(0.0, end - time.monotonic()))
+    return whole_at
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """Planned switchovers and killed primaries, as 20 clients see them: through the pooler, and without it.
 
 All clients write in transactions of two statements, and connect again after an error. The guard replaces a killed node.
-"Defaults" is the same PgBouncer without haop's `server_login_retry`; five runs of that are enough. On processes; with
-an argument `compose` there, without pgbench and the defaults.
+"Defaults" is a second PgBouncer that nobody pauses, without haop's `server_login_retry`; five runs of that are enough.
+On processes; with an argument `compose` there, without pgbench and the defaults.
 pgbench ends a client at its first error, so that its own exit code tells.
 """
 
@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -39,17 +39,16 @@ _DEFAULTS = "PgBouncer's defaults"
 def main(runtime: str) -> None:
     """Measure and print."""
     print(f"{RUNS} runs of each in turn, {_CLIENTS} clients, runtime {runtime}")
-    with pooled(runtime, guard=True) as shop:
+    with pooled(runtime, guard=True) as shop, ExitStack() as until:
         await_watching(shop)
         direct = dsn.libpq(dsn.target(shop, read=False, network=False, show_password=True))
         sides = {"through the pooler": through(shop), "direct, a list of hosts": direct}
+        if runtime == "local":
+            sides[_DEFAULTS] = until.enter_context(defaults(shop))
         compare("planned switchover", shop, sides, partial(switch, shop))
+        compare("killed primary", shop, sides, partial(kill, shop))
         if runtime == "local":
             with_pgbench(shop)
-            with defaults(shop) as conninfo:
-                compare("killed primary", shop, {**sides, _DEFAULTS: conninfo}, partial(kill, shop))
-        else:
-            compare("killed primary", shop, sides, partial(kill, shop))
 
 
 def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable[[], None]) -> None:
