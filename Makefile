@@ -25,11 +25,11 @@ demo: $(STAMP) ## A real failover, from nothing, in a temporary folder
 check: lint ## The quick loop: lint, decisions, commands, and one cluster that loses its primary
 	$(BIN)/python -m pytest --numprocesses 2 -m quick tests/unit tests/cli
 
-test: $(STAMP) ## Every behaviour that this machine can test, two at a time; repeated tests run 3 times
-	$(BIN)/python -m pytest --numprocesses 2 --instafail --durations 20 --ignore $(THREE_HOSTS)
+test: $(STAMP) ## What this machine can test, but for the longest tests, three at a time; repeated tests run 3 times
+	$(BIN)/python -m pytest --numprocesses 3 --instafail --durations 20 --ignore $(THREE_HOSTS)
 	$(BIN)/python -m pytest --durations 5 $(THREE_HOSTS)
 
-matrix: $(STAMP) ## The same, each behaviour on both runtimes and on the oldest and the newest PostgreSQL
+matrix: $(STAMP) ## Those, too; each behaviour on both runtimes and on the oldest and the newest PostgreSQL
 	HAOP_MATRIX=1 $(BIN)/python -m pytest --numprocesses 2 --durations 20
 
 soak: $(STAMP) ## The repeated tests at full count, and the next HAOP_SOAK_HISTORIES=50 random histories

@@ -61,6 +61,11 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
+def pytest_collection_finish() -> None:
+    """Two thousand tests and all modules are no garbage: no collection needs to look through them."""
+    gc.freeze()
+
+
 def pytest_report_header() -> list[str]:
     here = support.available()
     lines = [f"haop: seed {SEED} (SEED={SEED} repeats it), PostgreSQL here: {', '.join(map(str, here)) or 'none'}"]
@@ -134,18 +139,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """What holds on both runtimes, and on two versions, is tested on one of them, always the same; `seldom` is not."""
     if ALL_COMBINATIONS:
         return
-    others = {_function(item) for item in items if not item.get_closest_marker("seldom")}
-    left_out = {item for item in items if item.get_closest_marker("seldom") and _function(item) in others}
+    seldom = {item for item in items if item.get_closest_marker("seldom")}
+    named = {item for item in seldom if {item.nodeid, item.nodeid.partition("[")[0]} & {*config.args}}
+    left_out = seldom - named if len(seldom) < len(items) else set()
     alternatives = defaultdict(list)
     for item in items:
         alternatives[behaviour(item.nodeid, combination(item))].append(item)
     left_out |= {item for name, group in alternatives.items() for item in group if item is not one_of(group, name)}
     config.hook.pytest_deselected(items=list(left_out))
     items[:] = [item for item in items if item not in left_out]
-
-
-def _function(item: pytest.Item) -> str:
-    return item.nodeid.partition("[")[0]
 
 
 def combination(item: pytest.Item) -> dict[str, Any]:

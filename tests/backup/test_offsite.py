@@ -151,6 +151,7 @@ def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store
     assert store.contents(place_of(cluster)).keys() >= before
 
 
+@pytest.mark.seldom
 def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, haop: Haop) -> None:
     config = shop.project.root / "haop.toml"
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
@@ -166,6 +167,7 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
     assert store.contents(place_of(cluster)).keys() > before
 
 
+@pytest.mark.seldom
 def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store, haop: Haop) -> None:
     assert haop("-C", str(shop.project.root), "up", "--yes").code in {0, 3}
     copied(shop)

@@ -207,6 +207,7 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
         kept(haop, project, name, name)
 
 
+@pytest.mark.seldom
 def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> None:
     """A bind mount, no POSTGRES_USER: the application goes on as the superuser, haop gets a role beside it."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)

@@ -348,6 +348,7 @@ def test_a_node_that_was_disconnected_by_hand_is_named_and_mended_by_up(live: Cl
         assert stacks.execute(live, "db1", f"getent hosts {known}")
 
 
+@pytest.mark.seldom
 def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: Path, haop: Haop) -> None:
     def small(made: Cluster) -> Cluster:
         edit(config(made), "^# memory = .*", 'memory = "128m"')

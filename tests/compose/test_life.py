@@ -384,6 +384,7 @@ def test_a_node_that_waits_for_a_primary_stops_when_asked(folder: Path) -> None:
         ends_by_itself(cluster, "db2")
 
 
+@pytest.mark.seldom
 def test_a_node_that_clones_from_a_primary_that_hangs_stops_when_asked(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         support.sql(cluster, "db1", "CREATE TABLE large AS SELECT repeat('x', 500) FROM generate_series(1, 300000)")
@@ -434,6 +435,7 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
         assert stacks.up(cluster).health is Health.HEALTHY
 
 
+@pytest.mark.seldom
 def test_who_has_just_been_started_hears_that_it_is_to_stop(folder: Path) -> None:
     """Process 1 ignores signals until it has a handler: a stop would end with SIGKILL, after two minutes."""
     with stacks.up_and_running(folder / "shop") as cluster:
@@ -466,6 +468,7 @@ def has_arrived(cluster: Cluster, table: str) -> bool:
     return support.sql(cluster, "db2", f"SELECT to_regclass('{table}') IS NOT NULL") == [(True,)]
 
 
+@pytest.mark.seldom
 def test_two_clusters_live_side_by_side(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
         assert one.project.spec.name != two.project.spec.name

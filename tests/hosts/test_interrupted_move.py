@@ -17,6 +17,7 @@ _STEPS = ("", "follow", "catches up", "catches up", "catches up", "stop", "stop"
 
 
 @pytest.mark.repeated(20)
+@pytest.mark.seldom
 def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop: Haop, repetition: int) -> None:
     require_compose()
     chance = random.Random(f"{SEED} {repetition}")

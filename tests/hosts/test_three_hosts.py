@@ -183,6 +183,7 @@ def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
     assert intent.read(cluster.project) is None
 
 
+@pytest.mark.seldom
 def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are(
     haop: Haop, lab: tuple[Cluster, list[Host]], tmp_path: Path
 ) -> None:
@@ -210,6 +211,7 @@ def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are
     support.await_health(plain)
 
 
+@pytest.mark.seldom
 def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     support.await_health(cluster)

@@ -66,15 +66,18 @@ FAULTS: dict[str, tuple[dict[str, str], int]] = {
 }
 
 
-def fired(where: Path, changes: dict[str, str], minute: int) -> set[str]:
-    """The alerts that Prometheus would show after so many minutes."""
+def fired(where: Path, changes: dict[str, str], minute: int, only: str | None = None) -> set[str]:
+    """The alerts that Prometheus would show after so many minutes; all rules cost seconds, `only` one costs little."""
     tool = shutil.which("promtool")
     if not tool:
         (pytest.fail if "promtool" in REQUIRED else pytest.skip)("promtool is not on this machine")
     series = [{"series": name, "values": values} for name, values in {**HEALTHY, **changes}.items()]
     shown = [{"eval_time": f"{minute}m", "alertname": name, "exp_alerts": []} for name in ALERTS]
+    rules = where / "rules.yml" if only else RULES
+    if only:
+        rules.write_text(yaml.safe_dump({"groups": [{"name": "one", "rules": [ALERTS[only]]}]}))
     test: dict[str, Any] = {
-        "rule_files": [str(RULES)], "evaluation_interval": "15s",
+        "rule_files": [str(rules)], "evaluation_interval": "15s",
         "tests": [{"interval": "1m", "input_series": series, "alert_rule_test": shown}],
     }  # fmt: skip
     file = where / "test.yml"
@@ -93,11 +96,11 @@ def test_a_healthy_cluster_is_silent(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", FAULTS)
 def test_an_alert_fires_when_it_should_and_ends_with_its_cause(tmp_path: Path, name: str) -> None:
     changes, minute = FAULTS[name]
-    assert name not in fired(tmp_path, changes, 29)
-    assert name in fired(tmp_path, changes, minute)
+    assert name not in fired(tmp_path, changes, 29, name)
+    assert name in fired(tmp_path, changes, minute, name)
     well = HEALTHY | {"haop_archive_timestamp_seconds": "12060+60x200"}
     then = {series: f"{values} {well.get(series, 'stale')}" for series, values in (HEALTHY | changes).items()}
-    assert name not in fired(tmp_path, then, 300)
+    assert name not in fired(tmp_path, then, 300, name)
 
 
 def test_a_pooler_that_is_stopped_is_an_outage(tmp_path: Path) -> None:

@@ -165,6 +165,7 @@ CHANGES: dict[str, tuple[dict[str, str | None], ...]] = {
 DEFAULTS = {"max_connections": "100", "max_worker_processes": "8", "work_mem": "4MB", "shared_buffers": "128MB"}
 
 
+@pytest.mark.seldom
 def test_every_class_of_parameter_is_changed_without_an_outage_beyond_a_switchover(shop: Shop) -> None:
     for number, asked in enumerate(CHANGES[shop.runtime]):
         shop.ask(**asked)
