@@ -36,6 +36,7 @@ class Target:
     read: bool
     ca: str | None  # the path of the authority's certificate for the application; None: no TLS
     pooled: bool = False  # the pooler knows the primary
+    connect_seconds: int = CONNECT_SECONDS
 
     @property
     def session(self) -> str:
@@ -52,7 +53,7 @@ class Target:
     def parameters(self) -> dict[str, str | int]:
         """The other parameters, by their names in libpq and compatible drivers."""
         tls = {"sslmode": "verify-full", "sslrootcert": self.ca} if self.ca else {}
-        return {"target_session_attrs": self.session, "connect_timeout": CONNECT_SECONDS, **tls}
+        return {"target_session_attrs": self.session, "connect_timeout": self.connect_seconds, **tls}
 
     def libpq_parameters(self) -> dict[str, str | int]:
         """The same, with those that only libpq has."""
@@ -91,7 +92,10 @@ def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password
     if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
         raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
     place = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
-    return replace(direct, hosts=(place,), database=f"{spec.database}{READS if read else ''}", pooled=True)
+    return replace(
+        direct, hosts=(place,), database=f"{spec.database}{READS if read else ''}", pooled=True,
+        connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
+    )  # fmt: skip
 
 
 def libpq(to: Target) -> str:
@@ -141,7 +145,7 @@ def jdbc(to: Target) -> str:
     parameters |= {
         "targetServerType": "any" if to.pooled else "preferSecondary" if to.read else "primary",
         "hostRecheckSeconds": 2,
-        "connectTimeout": CONNECT_SECONDS,
+        "connectTimeout": to.connect_seconds,
         "tcpKeepAlive": "true",
     }
     parameters |= {"sslmode": "verify-full", "sslrootcert": to.ca} if to.ca else {}
@@ -159,7 +163,7 @@ def npgsql(to: Target) -> str:
     parameters |= {
         "Target Session Attributes": to.session,
         "Host Recheck Seconds": "2",
-        "Timeout": str(CONNECT_SECONDS),
+        "Timeout": str(to.connect_seconds),
         "Tcp Keepalive": "true",
         "Tcp Keepalive Time": str(_KEEPALIVE["keepalives_idle"]),
         "Tcp Keepalive Interval": str(_KEEPALIVE["keepalives_interval"]),
@@ -177,7 +181,7 @@ def env(to: Target) -> str:
         "PGUSER": to.user,
         **({} if to.password is None else {"PGPASSWORD": to.password}),
         "PGTARGETSESSIONATTRS": to.session,
-        "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS),
+        "PGCONNECT_TIMEOUT": str(to.connect_seconds),
         **proof.variables(to.ca, pooled=to.pooled),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())

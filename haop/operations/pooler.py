@@ -19,7 +19,6 @@ from haop.sidecars.pooler import poolers
 from haop.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
-_SWITCH_SECONDS = 10  # after the pause's own time: then clients go on, whatever has become of haop
 _READY_SECONDS = 10.0
 
 
@@ -48,9 +47,10 @@ class Pooled:
             HaopError: one does not end; clients go on.
         """
         spec = self.cluster.project.spec
-        seconds = poolers(spec.sidecars)[self.service.name].pause_timeout_seconds
+        pooler = poolers(spec.sidecars)[self.service.name]
+        seconds = pooler.pause_timeout_seconds
         try:
-            blocked = self.runtime.run_script(self.service, "hold", str(seconds), str(seconds + _SWITCH_SECONDS))
+            blocked = self.runtime.run_script(self.service, "hold", str(seconds), str(pooler.longest_wait_seconds))
         except HaopError as error:  # its clients get errors in any case
             _LOG.warning("the pooler's clients do not wait: %s", error.message)
             return

@@ -1,5 +1,6 @@
 """PgBouncer, so that a planned switchover costs no client an error."""
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
@@ -16,6 +17,7 @@ READS = "_read"  # at the end of the database's name: leads to a standby; templa
 _CLIENTS = 1000
 _PAUSE_SECONDS = 5.0
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.1, 30  # well within query_wait_timeout of templates/pooler.sh.j2
+_SWITCH_SECONDS = 10  # after the pause's own time: then clients go on, whatever has become of haop
 _USER = "6432"  # that of compose/pgbouncer/Dockerfile
 
 
@@ -50,6 +52,11 @@ class Pooler(Sidecar):
             raise SpecError(table.key("pause_timeout"), problem)
         table.close()
         return made
+
+    @property
+    def longest_wait_seconds(self) -> int:
+        """Of a client in a pause, also of one that logs in: its timeout for that must be longer."""
+        return math.ceil(self.pause_timeout_seconds) + _SWITCH_SECONDS
 
     def on(self, host: str) -> Self:
         """On its loopback interface."""

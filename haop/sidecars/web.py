@@ -155,12 +155,13 @@ def _environment(table: Table) -> dict[str, str]:
 def _urls(around: Surroundings) -> Mapping[str, tuple[str, str, str, str]]:
     """Each URL variable with scheme, user, key of the password, and the rest. Clients find the primary themselves."""
     hosts = ",".join(f"{node}:5432" for node in around.nodes)
-    options = f"connect_timeout=3&sslmode=verify-full&sslrootcert={_RUN}/ca.crt"
-    base, login = f"{hosts}/{around.database}?{options}", ("postgresql", around.owner, "DATABASE_PASSWORD")
-    direct = f"{base}&target_session_attrs=read-write"
-    pooled = f"{Pooler.name}:{POOLER_PORT}/{around.database}?{options}&target_session_attrs=any"
-    urls = {
-        "DATABASE_URL": (*login, pooled if Pooler.name in around.beside else direct),
-        "DATABASE_READ_URL": (*login, f"{base}&target_session_attrs=prefer-standby"),
-    }
+
+    def url(places: str, wants: str, longer: int = 0) -> tuple[str, str, str, str]:
+        tls = f"sslmode=verify-full&sslrootcert={_RUN}/ca.crt"
+        rest = f"{places}/{around.database}?connect_timeout={3 + longer}&{tls}&target_session_attrs={wants}"
+        return "postgresql", around.owner, "DATABASE_PASSWORD", rest
+
+    urls = {"DATABASE_URL": url(hosts, "read-write"), "DATABASE_READ_URL": url(hosts, "prefer-standby")}
+    if isinstance(pooler := around.beside.get(Pooler.name), Pooler):
+        urls["DATABASE_URL"] = url(f"{Pooler.name}:{POOLER_PORT}", "any", pooler.longest_wait_seconds)
     return urls | ({"REDIS_URL": ("redis", "", "REDIS_PASSWORD", "redis:6379/0")} if "redis" in around.beside else {})

@@ -145,6 +145,7 @@ def test_a_pause_that_nobody_ends_ends_by_itself(shop: Cluster) -> None:
     with clients(through(shop), 3) as at_work:
         for each in Pooled.of(shop):
             each.hold()
+        connect(through(shop)).close()  # who comes now waits, too, with the timeout of `haop dsn`
         await_writes(at_work)
     assert min(client.longest for client in at_work) > 1, "they have waited"
     assert not [error for client in at_work for error in client.errors]
