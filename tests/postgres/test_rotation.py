@@ -62,15 +62,16 @@ def test_a_running_server_fills_its_log_and_nothing_is_lost_or_unbounded(shop: C
         fill(shop, f"more-{turn}", per_file)
     say(shop, "the-last")
     wanted = {f"first-{number}" for number in range(per_file)} | {"the-last"}
-    read = [line.message for line in shop.runtime.logs(["db1"], follow=False, since=None)]
-    told = {mark for mark in wanted if any(f"{mark} begins" in entry and f"\n\t{mark} ends" in entry for entry in read)}
-    assert told == wanted, "what was rotated is read, and no entry is torn or lost"
     seen: set[str] = set()
     for line in followed:
         seen |= set(re.findall(r"(\S+) ends", line.message))
         if "the-last" in seen:
             break
     assert wanted <= seen, "who follows goes on over a rotation"
+    # Only now: a statement returns before the logging collector has written its entry.
+    read = [line.message for line in shop.runtime.logs(["db1"], follow=False, since=None)]
+    told = {mark for mark in wanted if any(f"{mark} begins" in entry and f"\n\t{mark} ends" in entry for entry in read)}
+    assert told == wanted, "what was rotated is read, and no entry is torn or lost"
 
     for turn in range(2):
         fill(shop, f"over-{turn}", per_file)

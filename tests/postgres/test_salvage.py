@@ -138,8 +138,8 @@ def test_what_is_not_there_is_not_told_in_the_log(shop: Cluster) -> None:
     _, standby = diverge(shop)
     before = len(log(shop, standby))
     failover.execute(shop, None, quiet)
+    wait_until(lambda: "restored log file" in log(shop, standby)[before:], deadline=30, waiting_for="its log")
     said = log(shop, standby)[before:]
-    assert "restored log file" in said
     assert "No such file" not in said
     assert "cannot stat" not in said
 
