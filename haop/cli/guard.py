@@ -72,18 +72,15 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
             "findings": findings_document(observe(cluster).findings),
         })  # fmt: skip
     else:
-        running = f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING
-        OUT.print(running, soft_wrap=True)
-        if guard:
-            OUT.print(one_line(f"priority: {guard.priority}"), soft_wrap=True)
-        if stalled:
-            OUT.print(f"stalled: {stalled}; start a new guard: haop up", soft_wrap=True)
-        if idle_reason:
-            OUT.print(f"idle: {idle_reason}", soft_wrap=True)
-        for line in state.get("trouble", []):
-            OUT.print(f"problem: {one_line(line)}", soft_wrap=True)
-        for event in events:
-            line = f"{event.at.astimezone():%Y-%m-%d %H:%M:%S} {event.action} {event.outcome}: {event.detail}"
+        lines = [
+            f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
+            f"priority: {guard.priority}" if guard else None,
+            stalled and f"stalled: {stalled}; start a new guard: haop up",
+            idle_reason and f"idle: {idle_reason}",
+            *(f"problem: {line}" for line in state.get("trouble", [])),
+            *(f"{e.at.astimezone():%Y-%m-%d %H:%M:%S} {e.action} {e.outcome}: {e.detail}" for e in events),
+        ]
+        for line in filter(None, lines):
             OUT.print(one_line(line), soft_wrap=True)
     if project.spec.guard.enabled and (stalled or not guard):
         raise typer.Exit(3)
