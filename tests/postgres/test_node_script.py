@@ -12,6 +12,7 @@ import pytest
 
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
+from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.operations import failover, rejoin, restart
 from haop.operations.cluster import Cluster
@@ -234,6 +235,22 @@ def test_a_rewind_that_was_killed_before_it_changed_anything_is_tried_again(shop
     runtime._bindir = real
     assert rejoin.execute(shop, old, silent).startswith("rewind: diverged at 0/")
     shutil.rmtree(hanging)
+
+
+def test_a_single_record_before_half_a_record_is_kept(folder: Path, major: int) -> None:
+    with support.running(support.make_project(folder / "shop", postgres=require(major))) as shop:
+        ((last,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', 'on both')::text")
+        shop.engine.await_replay(Lsn.parse(str(last)))
+        support.cut_stream(shop, "db2")
+        ((own,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(false, 'test', 'only here')::text")
+        support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', repeat('x', 30000))")
+        shop.runtime.kill("db1")
+        segment, offset = divmod(Lsn.parse(str(own)).position, 2**24)
+        with (home(shop, "db1") / "data" / "pg_wal" / f"{1:08X}{segment:016X}").open("r+b") as wal:
+            wal.seek((offset // 8192 + 1) * 8192)
+            wal.write(bytes(65536))  # it has died before it wrote these pages
+        support.promote_without_salvage(shop)
+        assert "WAL that only db1 had" in rejoin.execute(shop, "db1", silent)
 
 
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

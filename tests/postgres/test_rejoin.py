@@ -216,6 +216,22 @@ def test_a_former_primary_that_stopped_cleanly_has_nothing_to_rewind(shop: Clust
     replayed(shop, old, "after_following")
 
 
+def test_a_crashed_primary_is_rewound_although_the_new_one_has_all_its_wal(shop: Cluster) -> None:
+    """A statement may write a new file before its WAL. The new primary then gives the same name to another table."""
+    old = support.primary_of(shop)
+    support.sql(shop, old, "CHECKPOINT")
+    shop.runtime.kill(old)
+    done = failover.execute(shop, None, silent)
+    assert done.complete
+    support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
+    ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
+    support.by_hand(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
+    rejoin.execute(shop, old, silent)
+    replayed(shop, old, "after_the_crash")
+    assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]
+    support.sql(shop, done.node, "DROP TABLE fresh")
+
+
 def test_a_former_primary_whose_shutdown_nobody_has_received_is_rewound(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.cut_stream(shop, support.standby_of(shop))
