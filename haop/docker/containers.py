@@ -107,7 +107,7 @@ class Containers(Contents):
     def is_frozen(self, service: str) -> bool:
         """Whether its processes are frozen, by the kernel; False if that shows no containers."""
         own, process = self.known(service), self._first_processes.get(service)
-        return bool(own and process and kernel.is_of(process, own) and kernel.is_frozen(process))
+        return bool(own and process and kernel.is_frozen(process, own))
 
     def has_just_ended(self, service: str, peers: Sequence[str]) -> bool:
         """Whether its processes have ended within the last second, by the kernel; `peers` as for `shown_dead`."""

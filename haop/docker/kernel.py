@@ -9,9 +9,12 @@ import os
 import signal
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from io import FileIO
 from pathlib import Path
 from typing import Any
+
+from haop import files
 
 _GROUPS = "/sys/fs/cgroup"
 
@@ -61,7 +64,7 @@ def kill(container: str) -> None:
     """
     with suppress(OSError):  # Docker does it then
         found = [*_processes(container)] if hasattr(os, "pidfd_open") else []
-        freezer = _freezer(found[0]) if found and is_frozen(found[0]) else None
+        freezer = _freezer(found[0]) if found and is_frozen(found[0], container) else None
         for process in found:
             with suppress(ProcessLookupError), FileIO(os.pidfd_open(process)) as handle:
                 if is_of(process, container):  # another process may have had this ID since
@@ -70,12 +73,18 @@ def kill(container: str) -> None:
             freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not end
 
 
-def is_frozen(process: int) -> bool:
-    """Whether the kernel has frozen the control group of a process, as `docker pause` does."""
-    with suppress(OSError):  # it has ended, or the kernel keeps its groups elsewhere
-        if freezer := _freezer(process):
-            return not {"FROZEN", "frozen 1"}.isdisjoint(freezer.read_text().splitlines())
-    return False
+def is_frozen(process: int, container: str) -> bool:
+    """Whether a process is of that container, and its control group is frozen, as `docker pause` does it."""
+    try:
+        said = files.of_kernel(_known_freezer(process, container))
+    except OSError:  # no memory, no file descriptor: that is not remembered
+        return False
+    return (b"FROZEN" in said or b"frozen 1" in said) and is_of(process, container)
+
+
+@lru_cache(maxsize=16)  # a guard asks ten times a second
+def _known_freezer(process: int, container: str) -> str:
+    return str(_freezer(process) or "") if container.encode() in _groups(process) else ""
 
 
 def _freezer(process: int) -> Path | None:

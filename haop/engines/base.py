@@ -184,6 +184,9 @@ class Keeper(Protocol):
             OSError: there is none.
         """
 
+    def stand_by(self, node: str, *, candidate: bool) -> None:
+        """Keep a session on a node for a failover within the next seconds; or end it, if the node is no candidate."""
+
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
         """Read the files of a node.
 

@@ -1,6 +1,7 @@
-"""The guard's probes: per node, one thread polls a persistent connection and one opens new ones; one watches exits.
+"""The guard's probes, each in a thread of its own: a persistent connection to each node, new ones, exits, stops.
 
-No thread ends before the guard does: after an error it reports the problem, and starts again.
+One more for each node keeps a session ready for its promotion. No thread ends before the guard does: after an error it
+reports the problem, and starts again.
 """
 
 import threading
@@ -26,7 +27,8 @@ if TYPE_CHECKING:
 
 PACE_SECONDS = 0.5
 _CONNECT_SECONDS = 5.0
-_STOPS_SECONDS = 0.25  # between two looks at whether a primary's processes are stopped
+_STOPS_SECONDS = 0.1  # between two looks at whether a primary's processes are stopped
+_ASLEEP_SECONDS = 0.5
 # A server that has just gone may be back in a moment, so it is polled quickly at first, and slowly later.
 _AGAIN_SECONDS, _QUICKLY_SECONDS = 0.1, 10.0
 _RETURN_SECONDS = 1.0
@@ -47,6 +49,8 @@ class Probes:
         self._cluster = cluster
         self._until = until
         self._primaries: set[str] = set()
+        self._standbys: set[str] = set()  # that have answered the last probe
+        self._standby_changed: dict[str, threading.Event] = {}
 
     def news(self, seconds: float) -> "Iterator[Observation]":
         """The observations in order: as soon as there is news, or whatever there is after so many seconds."""
@@ -70,9 +74,11 @@ class Probes:
             "exit events": partial(self._watch_exits, names), "stopped processes": self._watch_stops,
         }  # fmt: skip
         for name in names:
+            self._standby_changed[name] = threading.Event()
             threads |= {
                 f"probes of {name}": partial(self._poll, name),
                 f"connections to {name}": partial(self._connect, name),
+                f"session on {name}": partial(self._stand_by, name),
             }
         for thread, work in threads.items():
             run_supervised(thread, work, self._until, self._problems)
@@ -96,7 +102,7 @@ class Probes:
         now, pause = time.monotonic(), _STOPS_SECONDS
         while not self._until.wait(pause):
             before, now = now, time.monotonic()
-            if now - before > 2 * _STOPS_SECONDS:
+            if now - before > _ASLEEP_SECONDS:
                 continue  # this process was stopped, too: somebody stops the whole machine
             frozen = filter(self._cluster.runtime.frozen, tuple(self._primaries))
             stopped = {name: stopped[name] + now - before if name in stopped else 0.0 for name in frozen}
@@ -123,6 +129,7 @@ class Probes:
                 self._problems.clear(name)
                 standby = pulse.role is Role.STANDBY
                 (self._primaries.discard if standby else self._primaries.add)(name)
+                self._note_standby(name, answers=standby)
                 self.sync_state[name] = pulse.confirming
                 if pulse.flushed:
                     progress = self._progress.get(name)
@@ -134,6 +141,7 @@ class Probes:
                 self._until.wait(PACE_SECONDS)
 
     def _missed(self, name: str, kind: NoAnswer, why: str) -> None:
+        self._note_standby(name, answers=False)
         self._problems.report(name, why)
         self._publish(Miss(name, time.monotonic(), kind, why))
 
@@ -141,6 +149,21 @@ class Probes:
         self._observed.append(seen)
         if news:
             self._is_new.set()
+
+    def _note_standby(self, name: str, *, answers: bool) -> None:
+        if answers != (name in self._standbys):
+            (self._standbys.add if answers else self._standbys.discard)(name)
+            self._standby_changed[name].set()
+
+    def _stand_by(self, name: str) -> None:
+        """After a missed probe the session is given up: it may hang, and a failover with it."""
+        keeper, changed = self._cluster.engine.keeper, self._standby_changed[name]
+        assert keeper
+        while not self._until.is_set():
+            keeper.stand_by(name, candidate=name in self._standbys)
+            changed.wait(_CONNECT_SECONDS)
+            changed.clear()
+        keeper.stand_by(name, candidate=False)
 
     def _connect(self, name: str) -> None:
         """Only to a primary: a standby that refuses connections is no reason to act."""

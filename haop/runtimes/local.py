@@ -50,7 +50,7 @@ class LocalRuntime:
         self._state = state
         self._stack = stack
         self._folders = LocalFolders(state / "local", spec.local.user)
-        self._seen: dict[str, psutil.Process | None] = {}  # by `frozen`
+        self._seen: dict[str, tuple[int, str | None]] = {}  # by `frozen`
 
     @cached_property
     def data(self) -> LocalData:
@@ -240,9 +240,10 @@ class LocalRuntime:
 
     def frozen(self, name: str) -> bool:
         """As SIGSTOP does it."""
-        process = self._seen.get(name)
-        if not process or not processes.alive(process):  # to find it takes four times as long as to look at it
-            process = self._seen[name] = self.data.process(name)
+        if name in self._seen and processes.is_awake(*self._seen[name]):
+            return False
+        if process := self.data.process(name):
+            self._seen[name] = process.pid, processes.identity(process.pid)
         return process is not None and processes.all_paused(process)
 
     def psql(self) -> Path | None:

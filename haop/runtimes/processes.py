@@ -15,6 +15,7 @@ from pathlib import Path
 
 import psutil
 
+from haop import files
 from haop.clock import boot_id
 from haop.errors import HaopError
 from haop.process import reap
@@ -153,6 +154,12 @@ def all_paused(process: psutil.Process) -> bool:
     with suppress(psutil.NoSuchProcess):
         return paused(process) and all(child.status() in still for child in process.children())
     return False
+
+
+def is_awake(pid: int, known: str | None) -> bool:
+    """Whether exactly this process is neither stopped nor ended, for a third of what psutil takes; False: ask that."""
+    fields = files.of_kernel(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
+    return bool(fields and known and fields[0] in "RSD" and known.endswith(f":{fields[19]}"))
 
 
 def is_stopped(pid: int) -> bool:

@@ -196,9 +196,9 @@ def test_a_frozen_control_group_is_seen_and_killed(
         afterwards.callback((group / switch).write_text, thawed)
         (group / "cgroup.procs").write_text(str(sleeper.pid))
         assert kernel.runs(container)
-        assert not kernel.is_frozen(sleeper.pid)
+        assert not kernel.is_frozen(sleeper.pid, container)
         (group / switch).write_text(frozen)
-        wait_until(lambda: kernel.is_frozen(sleeper.pid), deadline=30, waiting_for="it to be frozen")
+        wait_until(lambda: kernel.is_frozen(sleeper.pid, container), deadline=30, waiting_for="it to be frozen")
         kernel.kill(container)
         assert sleeper.wait(30) == -signal.SIGKILL
         assert not kernel.runs(container)

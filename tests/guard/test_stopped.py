@@ -35,8 +35,12 @@ def test_a_child_that_has_ended_counts_as_stopped() -> None:
                 lambda: [child.status() for child in parent.children()] == [psutil.STATUS_ZOMBIE],
                 deadline=60, waiting_for="the end of the child",
             )  # fmt: skip
+            known = processes.identity(parent.pid)
             assert not processes.all_paused(parent)
+            assert processes.is_awake(parent.pid, known)
+            assert not processes.is_awake(parent.pid, f"{known}1"), "another process with this ID"
             processes.freeze(parent, "the parent")
             assert processes.all_paused(parent)
+            assert not processes.is_awake(parent.pid, known)
         finally:
             parent.kill()

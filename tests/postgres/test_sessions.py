@@ -4,6 +4,7 @@ import pytest
 
 from haop.errors import ConnectionFailed
 from haop.operations.cluster import Cluster
+from haop.postgres import sessions
 from tests import support
 
 
@@ -36,3 +37,33 @@ def test_one_that_has_ended_or_failed_is_replaced(shared: Cluster) -> None:
         with pytest.raises(ConnectionFailed, match="division by zero"), members.connected("db1") as session:
             session.execute("BEGIN; SELECT 1 / 0")
         assert backend(shared) != second
+
+
+def prepared(cluster: Cluster) -> list[int]:
+    """Prepare a session; the process of it if it is a new one."""
+    members, new = support.streaming(cluster), []
+    endpoint = cluster.runtime.endpoint("db1")
+    members.sessions.prepare(endpoint, members.accounts.admin, lambda session: new.append(session.info.backend_pid))
+    return new
+
+
+def test_a_prepared_one_waits_for_the_next_operation(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sessions, "_SPARE_SECONDS", 600.0)
+    [spare] = prepared(shared)
+    assert backend(shared) != spare
+    assert prepared(shared) == []
+    with support.streaming(shared).sessions.kept():
+        assert backend(shared) == spare
+
+
+@pytest.mark.parametrize("why", ["ended", "released", "old"])
+def test_a_prepared_one_is_not_used_if_it_is(shared: Cluster, monkeypatch: pytest.MonkeyPatch, why: str) -> None:
+    members, [spare] = support.streaming(shared), prepared(shared)
+    if why == "ended":
+        support.sql(shared, "db1", f"SELECT pg_terminate_backend({spare}, 30000)")
+    elif why == "released":
+        members.sessions.release(shared.runtime.endpoint("db1"))
+    else:
+        monkeypatch.setattr(sessions, "_SPARE_SECONDS", 0.0)
+    with members.sessions.kept():
+        assert backend(shared) != spare

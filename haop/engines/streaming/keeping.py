@@ -16,7 +16,8 @@ from haop.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.postgres import control, replication
+from haop.postgres import control, observe, replication
+from haop.postgres.connection import BoundedConnection
 from haop.progress import UNSEEN
 
 
@@ -31,6 +32,15 @@ class StreamingKeeper:
         """For the record of unconfirmed standbys, and for the name of the last primary."""
         unconfirmed.reserve(self._members.project)
         self._members.promotions.reserve()
+
+    def stand_by(self, node: str, *, candidate: bool) -> None:
+        """On a busy machine a login takes a second. If there is no session, the failover logs in."""
+        members, endpoint = self._members, self._members.runtime.endpoint(node)
+        if not candidate:
+            members.sessions.release(endpoint)
+            return
+        with suppress(HaopError):
+            members.sessions.prepare(endpoint, members.accounts.admin, _warm_up)
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
         """For a standby that does not answer, also its upstream, and whether that has lost WAL that it needs."""
@@ -99,3 +109,9 @@ class StreamingKeeper:
             return control.parse(self._members.data.read(node, control.PATH) or b"").system
         except (HaopError, OSError):
             return ""
+
+
+def _warm_up(session: BoundedConnection) -> None:
+    """Ask what a failover will ask."""
+    if observe.ask(session).role is Role.STANDBY:
+        replication.advance(session)
