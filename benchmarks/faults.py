@@ -1,49 +1,70 @@
-"""Write and read recovery of each fault on each runtime, as `haop drill failover` reports them."""
+"""Write and read recovery of each fault on each runtime, as `haop drill failover` reports them.
 
+A drill has recovered if it ends with a report, writes went on, and a standby streams again, all without an operator.
+"""
+
+import argparse
+import json
 import statistics
 import subprocess
 import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
 
-from benchmarks.limit import drill
+from benchmarks.haop_side import MAJOR, haop, haop_side
 from benchmarks.timing import HAOP
 from haop.model.spec import RUNTIMES
 from tests import support
 
-MAJOR = 15
 FAULTS = ("kill", "stop", "pause", "partition")
+FIGURES = ("write_recovery_seconds", "read_recovery_seconds", "redundancy_seconds")
+Report = dict[str, Any]
 
 
-def main(runs: int) -> None:
-    """So many drills of each fault, with haop's defaults."""
-    print(f"haop drill failover, PostgreSQL {MAJOR}, {runs} runs each; haop's defaults: fsync on, durability async")
-    print(f"  {'runtime':9}{'fault':11}{'writes failed':>24}{'reads failed':>24}{'redundancy':>12}{'lost writes':>16}")
-    for runtime in RUNTIMES:
+def main() -> None:
+    """So many drills of each fault, with haop's defaults; a line for each drill goes to standard error."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("runs", nargs="?", type=int, default=10)
+    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
+    asked = parser.parse_args()
+    print(f"haop drill failover, PostgreSQL {MAJOR}, with a guard, fsync on, durability async; median (slowest)\n")
+    print("| runtime | fault | recovered | writes failed for | reads failed for | redundancy back after | lost |")
+    print("|---" * 7 + "|")
+    for runtime in asked.runtimes:
         with support.folder() as folder:
-            root = folder / "shop"
-            argv = (HAOP, "init", str(root), "--runtime", runtime, "--postgres", str(MAJOR), "--name", "haop-bench")
-            subprocess.run((*argv, "--first-port", str(support.free_ports(3))), check=True, stdout=subprocess.DEVNULL)
-            subprocess.run((HAOP, "-C", str(root), "up"), check=True, capture_output=True)
-            for fault in FAULTS:
-                if runtime == "local" and fault == "partition":
-                    continue  # processes on loopback have no network that could be cut
-                reports = [drill(root, fault) for _ in range(runs)]
-                writes = [report["write_recovery_seconds"] for report in reports]
-                reads = [report["read_recovery_seconds"] for report in reports]
-                back = statistics.median(report["redundancy_seconds"] for report in reports)
-                lost = sum(report["lost_writes"] for report in reports)
-                total = sum(report["acknowledged_writes"] for report in reports)
-                told = f"{lost} of {total}"
-                print(
-                    f"  {runtime:9}{fault:11}{told_of(writes):>24}{told_of(reads):>24}{back:10.1f} s{told:>16}",
-                    flush=True,
-                )
-            subprocess.run((HAOP, "-C", str(root), "down", "--volumes", "--yes"), check=True, capture_output=True)
+            (folder / "cluster").mkdir(mode=0o755)
+            with haop_side(runtime, folder / "cluster") as side:
+                # Processes on loopback have no network that could be cut.
+                for fault in (each for each in asked.faults if (runtime, each) != ("local", "partition")):
+                    reports = [drill(side.cluster.project.root, fault) for _ in range(asked.runs)]
+                    print(f"| {runtime} | {fault} | " + " | ".join(cells(reports)) + " |", flush=True)
 
 
-def told_of(values: list[float]) -> str:
-    """Median and maximum."""
-    return f"{statistics.median(values):.2f} s, max {max(values):.2f} s"
+def drill(root: Path, fault: str) -> Report:
+    """The report of one drill; empty if there is none, and then the cluster is repaired for the next."""
+    argv = (HAOP, "-C", str(root), "drill", "failover", "--fault", fault, "--yes", "--json")
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    report: Report = json.loads(done.stdout or "{}")
+    if "lost_writes" not in report:
+        print(f"  {fault}: exit code {done.returncode}: {done.stderr[-500:]}", file=sys.stderr)
+        haop(root, "drill", "heal")
+        haop(root, "up")
+        return {}
+    told = ", ".join(f"{name} {report[name]}" for name in (*FIGURES, "lost_writes", "reasons"))
+    print(f"  {fault}: {report['verdict']}, {told}", file=sys.stderr)
+    return report
+
+
+def cells(reports: Sequence[Report]) -> list[str]:
+    """The figures of a row."""
+    recovered = [each for each in reports if all(each.get(name) is not None for name in FIGURES)]
+    figures = [[each[name] for each in recovered] for name in FIGURES]
+    lost, total = (sum(each.get(name, 0) for each in reports) for name in ("lost_writes", "acknowledged_writes"))
+    spreads = [f"{statistics.median(each):.2f} s ({max(each):.2f})" if each else "–" for each in figures]
+    return [f"{len(recovered)} of {len(reports)}", *spreads, f"{lost} of {total:,}"]
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]) if len(sys.argv) > 1 else 10)
+    main()
