@@ -72,6 +72,7 @@ def tell(runs: Sequence[Run]) -> None:
         {"kill", "cut"},
         lambda run: run.redundant,
     )
+    _row("redundancy back after a hang", names, of, {"hang"}, lambda run: run.redundant)
     _counts("hang: acknowledged by the resumed primary, lost", names, of, {"hang"}, lambda seen: seen.lost_late)
     _counts("hang: begun after the promotion, acknowledged by it", names, of, {"hang"}, lambda seen: seen.late)
     _counts("stream cut: acknowledged, lost", names, of, {"cut"}, lambda seen: seen.lost)

@@ -4,7 +4,7 @@ On each runtime: the guard's processor time and memory over some idle minutes, t
 the machine for as long. A failover in either is a false one: nothing has failed.
 """
 
-import sys
+import argparse
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -32,25 +32,36 @@ class Cost(NamedTuple):
     failovers: int
 
 
-def main(minutes: float) -> None:
+def main() -> None:
     """So many idle minutes and so many under load, on each runtime."""
-    print(f"the guard, PostgreSQL {MAJOR}, {psutil.cpu_count()} cores, {minutes:g} minutes idle and as long under load")
+    parser = argparse.ArgumentParser()
+    parser.add_argument("minutes", nargs="?", type=float, default=10)
+    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
+    parser.add_argument("--idle", action="store_true", help="no pgbench: the load may come from benchmarks.load")
+    asked = parser.parse_args()
+    print(f"the guard, PostgreSQL {MAJOR}, {psutil.cpu_count()} cores, {asked.minutes:g} minutes for each row")
     print("| side | while | CPU, of one core | memory, at most | failovers | aim |")
     print("|---|---|---|---|---|---|")
-    for runtime in RUNTIMES:
+    for runtime in asked.runtimes:
         with support.folder() as folder:
             (folder / "cluster").mkdir(mode=0o755)
             with haop_side(runtime, folder / "cluster") as side:
-                watch(side, minutes * 60)
+                watch_idle(side, asked.minutes * 60)
+                if not asked.idle:
+                    watch_busy(side, asked.minutes * 60)
 
 
-def watch(side: HaopSide, seconds: float) -> None:
-    """The guard of one cluster, idle and under load."""
+def watch_idle(side: HaopSide, seconds: float) -> None:
+    """The guard of a cluster without clients."""
     side.await_ready()
-    bench(side, "--initialize", "--quiet", "--scale", str(SCALE), seconds=300)
     time.sleep(SETTLE_SECONDS)
     idle, _ = observed(side, lambda: time.sleep(seconds))
     show(side, "idle", idle, met=idle.cpu_percent < CPU_PERCENT)
+
+
+def watch_busy(side: HaopSide, seconds: float) -> None:
+    """The guard of a cluster under pgbench."""
+    bench(side, "--initialize", "--quiet", "--scale", str(SCALE), seconds=300)
     load = ("--client", str(CLIENTS), "--jobs", str(THREADS), "--time", f"{seconds:.0f}")
     loaded, said = observed(side, lambda: bench(side, *load, seconds=seconds))
     rate = next(float(line.split()[2]) for line in said.splitlines() if line.startswith("tps"))
@@ -93,4 +104,4 @@ def show(side: HaopSide, meanwhile: str, cost: Cost, *, met: bool) -> None:
 
 
 if __name__ == "__main__":
-    main(float(sys.argv[1]) if len(sys.argv) > 1 else 10)
+    main()
