@@ -25,7 +25,7 @@ def opened(folder: Path) -> Iterator[int]:
 
 
 def of_kernel(path: str) -> bytes:
-    """A short file of /proc or /sys, at a third of the cost of `Path.read_bytes`; empty if it cannot be read."""
+    """A short file of /proc or /sys, with only three system calls; empty if it cannot be read."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
