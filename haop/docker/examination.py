@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.docker import kernel
 from haop.docker.containers import Containers
 from haop.docker.engine import translated
 from haop.docker.execution import run_inside
@@ -37,6 +38,7 @@ def container(
         leaking=tuple(sorted(name for name, value in environment.items() if any(p in value for p in passwords))),
         outdated=None if wanted_hash is None else config["Labels"].get("com.docker.compose.config-hash") != wanted_hash,
         memory_bytes=int(host["Memory"]),
+        common_share=kernel.has_common_share(found),
     )
 
 

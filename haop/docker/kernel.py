@@ -48,6 +48,18 @@ def shows(container: Mapping[str, Any]) -> bool:
     return True
 
 
+def has_common_share(container: Mapping[str, Any]) -> bool:
+    """Whether a container is in the control group `/docker`, where all together count as one program for the CPU.
+
+    That is the default of Docker's driver `cgroupfs` (dockerd's manual, "Default cgroup parent"). False if this kernel
+    does not show the container.
+    """
+    try:
+        return f"/docker/{container['Id']}" in _paths(int(container["State"]["Pid"])).values()
+    except OSError:
+        return False
+
+
 def runs(container: str) -> bool:
     """Whether the container with this ID may have a process. Only where this kernel shows such processes."""
     try:
@@ -89,10 +101,15 @@ def _known_freezer(process: int, container: str) -> str:
 
 def _freezer(process: int) -> Path | None:
     """The file that says whether the control group of a process is frozen: of cgroup v1, else of v2."""
-    paths = dict(line.split(":", 2)[1:] for line in os.fsdecode(_groups(process)).split("\n") if line)
+    paths = _paths(process)
     if "freezer" in paths:
         return Path(f"{_GROUPS}/freezer{paths['freezer']}/freezer.state")
     return Path(f"{_GROUPS}{paths['']}/cgroup.events") if "" in paths else None
+
+
+def _paths(process: int) -> dict[str, str]:
+    """The control groups of a process, by their controllers; that of cgroup v2 names none."""
+    return dict(line.split(":", 2)[1:] for line in os.fsdecode(_groups(process)).split("\n") if line)
 
 
 def _processes(container: str) -> Iterator[int]:

@@ -69,6 +69,7 @@ class ContainerSeen:
     leaking: tuple[str, ...]  # environment variables that hold a password of `.env`
     outdated: bool | None  # created from another stack/compose.yaml; None: unknown
     memory_bytes: int  # the limit; 0: none
+    common_share: bool  # it is known to have one CPU share together with all other containers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

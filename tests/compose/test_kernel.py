@@ -202,3 +202,21 @@ def test_a_frozen_control_group_is_seen_and_killed(
         kernel.kill(container)
         assert sleeper.wait(30) == -signal.SIGKILL
         assert not kernel.runs(container)
+
+
+@pytest.mark.parametrize(
+    ("groups", "common"),
+    [
+        ("2:freezer:/docker/ID\n1:cpu,cpuacct:/docker/ID\n", True),
+        ("0::/docker/ID\n", True),
+        ("0::/ID\n", False),
+        ("0::/system.slice/docker-ID.scope\n", False),
+        ("0::/docker/ANOTHER\n", False),
+        ("", False),
+    ],
+)
+def test_a_cpu_share_that_all_containers_have_in_common_is_seen(
+    groups: str, common: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(kernel, "_groups", lambda _: groups.encode())  # one machine has only one of these layouts
+    assert kernel.has_common_share({"Id": "ID", "State": {"Pid": 7}}) is common

@@ -15,6 +15,8 @@ from haop.cli import drill_report
 from haop.control import intent
 from haop.drills import export, past, repeat, series
 from haop.drills.application import Application
+from haop.drills.catalogue import find
+from haop.drills.expectation import expected
 from haop.drills.measure import Measurement
 from haop.drills.report import NOTES, Event, Promoter, Report, store
 from haop.drills.run import DrillRun
@@ -278,3 +280,14 @@ def test_the_record_of_something_open_is_read_whatever_is_in_it(shop: Cluster) -
         (shop.project.state / "open.json").write_text(text)
         assert (found := intent.read(shop.project))
         assert found.node == "unknown"
+
+
+@pytest.mark.parametrize(("seconds", "fault", "best"), [(0.5, "pause", 0.55), (10, "pause", 10.05), (10, "kill", 0.05)])
+def test_stopped_processes_are_expected_to_be_noticed_as_configured(
+    shop: Cluster, seconds: float, fault: str, best: float
+) -> None:
+    spec = shop.project.spec
+    project = replace(shop.project, spec=replace(spec, guard=replace(spec.guard, stopped_after_seconds=seconds)))
+    found = expected(Cluster.of(project), find(fault), guarded=True).write_recovery_seconds
+    assert found
+    assert found[0] == pytest.approx(best)

@@ -119,8 +119,8 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
     assert found(told, "error", "warning") <= MACHINES
     assert told["not_examined"] == 0, [check for check in told["checks"] if check["not_examined"]]
     # Who takes haop's defaults runs the official image of a major version, and the wheel's build has no TLS; the engine
-    # may be older than 28. Over several hosts, async loses writes of a primary that is cut off.
-    assert found(told, "info") <= {"image-floating", "tls-off", "engine-lets-in", "no-watchdog"}
+    # may be older than 28, or run without systemd. Over several hosts, async loses writes of a primary that is cut off.
+    assert found(told, "info") <= {"image-floating", "tls-off", "engine-lets-in", "cpu-share-common", "no-watchdog"}
     shown = doctor(haop, shop)
     assert re.search(
         rf"^{told['errors']} errors?, {told['warnings']} warnings?; {told['passed']} checks", shown.out, re.MULTILINE

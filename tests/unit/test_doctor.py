@@ -96,6 +96,7 @@ def well(runtime: str) -> Facts:
         running=True, restart="unless-stopped", fence="", stop_signal="SIGINT", stop_seconds=120,
         health=("CMD", "sh", "/etc/haop/health.sh"), published=("127.0.0.1:5432",), leaking=(), outdated=False,
         memory_bytes=0, mounts=(MountSeen(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
+        common_share=False,
     )  # fmt: skip
     place = PlaceSeen(filesystem="/dev/vda", free_bytes=50 * GB, size_bytes=100 * GB, mode=0o700, owned=True)
     status = cluster(primary("db1"), standby("db2"))
@@ -307,6 +308,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("restart-policy", container("db2", restart="no"), W, "db2", "is no, not unless-stopped"),
     ("health-check", container("db2", health=("CMD-SHELL", "pg_isready")), W, "db2", "CMD-SHELL pg_isready"),
     ("health-check", container("db2", health=()), W, "db2", "none"),
+    ("cpu-share-common", container("db2", common_share=True), I, None, "CPU share of one program"),
     ("stop-too-hard", container("db2", stop_seconds=10), W, "db2", "killed after 10 s"),
     ("stop-too-hard", container("db2", stop_signal="SIGTERM"), W, "db2", "SIGTERM"),
     ("mount-wrong", container("db2", mounts=()), E, "db2", "/var/lib/postgresql"),

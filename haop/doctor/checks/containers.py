@@ -209,6 +209,23 @@ def container_outdated(facts: Facts) -> Results:
             )
 
 
+@_check(
+    "cpu-share-common",
+    "nothing shows that the nodes lack a CPU share of their own",
+    why="On a busy machine a standby that waits for the CPU is promoted seconds later.",
+    runtime="compose",
+)
+def cpu_share_common(facts: Facts) -> Results:
+    """Nodes whose `cpu_shares` count only among containers."""
+    nodes = dict(_nodes(facts))
+    yield from (container for container in nodes.values() if isinstance(container, Gap))
+    if any(isinstance(container, ContainerSeen) and container.common_share for container in nodes.values()):
+        yield info(
+            "all containers together get the CPU share of one program: on a busy machine a failover takes seconds",
+            hint='set "cgroup-parent": "/" in /etc/docker/daemon.json; then haop down, restart Docker, haop up',
+        )
+
+
 def _containers(facts: Facts, without: Collection[str] = ()) -> Iterator[tuple[str, ContainerSeen | Gap]]:
     return ((name, container) for name, container in facts.containers.items() if name not in without)
 
@@ -228,4 +245,5 @@ CONTAINERS: tuple[Check[Facts], ...] = (
     port_open,
     password_inspected,
     container_outdated,
+    cpu_share_common,
 )

@@ -18,6 +18,7 @@ class Drill(ABC):
     expects: ClassVar[str]  # of a healthy cluster
     fails_over: ClassVar[bool] = False  # whether another node is to become the primary
     hangs: ClassVar[bool] = False  # whether the node goes on and does not answer, so that it takes longer to notice
+    freezes: ClassVar[bool] = False  # whether it hangs with all its processes stopped, which the kernel may show
     predictable: ClassVar[bool] = True  # whether the configuration tells how long a failover takes
     variant: ClassVar[bool] = False  # of another drill: not in the quick suite
     ends_all: ClassVar[bool] = False  # whether no node is left to read from

@@ -10,9 +10,10 @@ class Pause(Drill):
     name = "pause"
     does = "freezes the primary's processes: connections stay open, and nothing answers"
     rehearses = "a hang: a stalled disk, a swapping machine"
-    expects = "a standby takes over after about 2 s; the old primary accepts no write when it continues"
+    expects = "a standby takes over once the hang is noticed; the old primary accepts no write when it continues"
     fails_over = True
     hangs = True
+    freezes = True
 
     def inject(self, stage: Stage) -> None:
         """Freeze them."""
