@@ -12,8 +12,7 @@ PATH = PurePosixPath("global/pg_control")
 # ControlFileData of pg_control.h, the same from 15 to 18: system identifier, versions, state, time, last checkpoint;
 # from the copy of the checkpoint its redo position and timeline; then minRecoveryPoint and its timeline.
 _HEAD = struct.Struct("<QIIi4xqQQI84xQI")
-_CLEAN = {1, 2}  # DB_SHUTDOWNED, DB_SHUTDOWNED_IN_RECOVERY
-_STANDBY = {2, 5}  # DB_SHUTDOWNED_IN_RECOVERY, DB_IN_ARCHIVE_RECOVERY
+_SHUT_DOWN, _SHUT_DOWN_IN_RECOVERY, _IN_ARCHIVE_RECOVERY = 1, 2, 5  # DBState
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +38,7 @@ def parse(content: bytes) -> Control:
         hint = "the data directory is damaged; clone it again: haop rebuild NODE"
         raise HaopError("the control file is truncated", hint=hint)
     system, *_, state, _, checkpoint, _, timeline, needed, its_timeline = _HEAD.unpack_from(content)
-    return Control(
-        str(system), state in _CLEAN, state in _STANDBY, timeline, Lsn(checkpoint), Lsn(needed), its_timeline
-    )
+    # A primary that is stopped during crash recovery has that state, too, but no minimum recovery position.
+    stopped_standby = state == _SHUT_DOWN_IN_RECOVERY and bool(needed)
+    clean, standby = stopped_standby or state == _SHUT_DOWN, stopped_standby or state == _IN_ARCHIVE_RECOVERY
+    return Control(str(system), clean, standby, timeline, Lsn(checkpoint), Lsn(needed), its_timeline)
