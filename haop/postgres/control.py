@@ -20,7 +20,7 @@ class Control:
     """The fields of a control file that describe how the server stopped."""
 
     system: str  # the system identifier
-    clean: bool  # the server was shut down and did not crash
+    clean: bool  # it was shut down as a primary, with a checkpoint
     standby: bool  # it was a standby; also true during a promotion, until it accepts writes
     timeline: int  # of the last checkpoint; a later promotion has written a history file
     checkpoint: Lsn  # start of the last checkpoint record; after a clean shutdown the last record of all
@@ -38,7 +38,7 @@ def parse(content: bytes) -> Control:
         hint = "the data directory is damaged; clone it again: haop rebuild NODE"
         raise HaopError("the control file is truncated", hint=hint)
     system, *_, state, _, checkpoint, _, timeline, needed, its_timeline = _HEAD.unpack_from(content)
-    # A primary that is stopped during crash recovery has that state, too, but no minimum recovery position.
-    stopped_standby = state == _SHUT_DOWN_IN_RECOVERY and bool(needed)
-    clean, standby = stopped_standby or state == _SHUT_DOWN, stopped_standby or state == _IN_ARCHIVE_RECOVERY
-    return Control(str(system), clean, standby, timeline, Lsn(checkpoint), Lsn(needed), its_timeline)
+    # A primary that is stopped during crash recovery is "shut down in recovery", too. It has no minimum recovery
+    # position once it has written a checkpoint.
+    standby = state == _IN_ARCHIVE_RECOVERY or (state == _SHUT_DOWN_IN_RECOVERY and bool(needed))
+    return Control(str(system), state == _SHUT_DOWN, standby, timeline, Lsn(checkpoint), Lsn(needed), its_timeline)

@@ -6,7 +6,8 @@ import pytest
 
 from haop.engines.streaming.stopping import shutdown_checkpoint
 from haop.model.health import Health
-from haop.operations import failover, rejoin
+from haop.model.server import Role
+from haop.operations import failover, rejoin, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.waiting import wait_until
@@ -38,12 +39,21 @@ def crash_and_stop(cluster: Cluster, node: str) -> None:
     support.sql(cluster, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
     cluster.runtime.kill(node)
     assert "shut down in recovery" in support.by_hand(cluster, node, STOP_DURING_RECOVERY)
+    assert shutdown_checkpoint(support.streaming(cluster), node) is None
+
+
+def started_as(cluster: Cluster, node: str) -> Role:
+    def roles() -> list[Role]:
+        return [each.server.role for each in cluster.engine.observe().reachable if each.name == node]
+
+    cluster.runtime.start(cluster.engine.services()[node])
+    return wait_until(roles, deadline=60, waiting_for=f"{node} to answer")[0]
 
 
 @pytest.mark.parametrize("promoted", [False, True], ids=["after a checkpoint", "just promoted"])
 def test_it_starts_as_the_primary_again(shop: Cluster, promoted: bool) -> None:
     node = support.primary_of(shop)
-    if promoted:  # by hand, because haop asks for a checkpoint; PostgreSQL spreads its own over minutes
+    if promoted:  # PostgreSQL spreads the first checkpoint over minutes, if there is enough to write
         support.sql(shop, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
         old, node = node, support.standby_of(shop)
         shop.runtime.stop(old)
@@ -52,9 +62,7 @@ def test_it_starts_as_the_primary_again(shop: Cluster, promoted: bool) -> None:
     else:
         support.sql(shop, node, "CHECKPOINT")
     crash_and_stop(shop, node)
-    shop.runtime.start(shop.engine.services()[node])
-    wait_until(lambda: node in {each.name for each in shop.engine.observe().reachable}, deadline=60, waiting_for=node)
-    assert support.primary_of(shop) == node
+    assert started_as(shop, node) is Role.PRIMARY
     assert support.sql(shop, node, "SELECT count(*) FROM paid") == [(ROWS,)]
     support.sql(shop, node, "DROP TABLE IF EXISTS unflushed")
 
@@ -65,7 +73,24 @@ def test_it_is_recovered_and_rewound_after_a_failover(shop: Cluster) -> None:
     support.sql(shop, old, "CHECKPOINT")
     support.cut_stream(shop, support.standby_of(shop))
     crash_and_stop(shop, old)
-    assert shutdown_checkpoint(support.streaming(shop), old) is None
     assert failover.execute(shop, None, silent).complete
     assert "rewind: diverged at" in rejoin.execute(shop, old, silent)
     assert support.sql(shop, old, "SELECT count(*) FROM paid") == [(ROWS,)]
+
+
+def test_a_standby_that_is_stopped_during_its_promotion_stays_one(shop: Cluster) -> None:
+    """Also if it has replayed no checkpoint of its timeline yet, like a primary that was just promoted."""
+    node = support.primary_of(shop)
+    support.sql(shop, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
+    switchover.execute(shop, switchover.plan(shop, None), Quiet(), silent)
+    primary = support.primary_of(shop)
+    support.sql(shop, primary, "DELETE FROM paid WHERE id = 1")
+    gone = "SELECT 1 WHERE NOT EXISTS (SELECT FROM paid WHERE id = 1)"
+    wait_until(lambda: support.sql(shop, node, gone), deadline=60, waiting_for=f"{node} to replay")
+    ((segment,),) = support.sql(shop, primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+    begun = f"{int(str(segment)[:8], 16) + 1:08X}{str(segment)[8:]}"
+    shop.runtime.stop(node)
+    support.by_hand(shop, node, f'cd "$PGDATA"; cp -p pg_wal/{segment} pg_wal/{begun}; rm standby.signal')
+    support.streaming(shop).data.fence(primary)
+    assert started_as(shop, node) is Role.STANDBY
+    assert failover.execute(shop, None, silent).node == node

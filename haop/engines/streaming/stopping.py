@@ -71,7 +71,7 @@ def stopped(
 
 
 def shutdown_checkpoint(members: Members, name: str) -> Lsn | None:
-    """The position of the shutdown checkpoint, a server's last WAL record; None until it has shut down cleanly."""
+    """The position of the shutdown checkpoint, a primary's last WAL record; None until it has shut down cleanly."""
     content = members.data.read(name, control.PATH)
     control_file = control.parse(content) if content is not None else None
     return control_file.checkpoint if control_file and control_file.clean else None
