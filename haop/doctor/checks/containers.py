@@ -222,7 +222,8 @@ def cpu_share_common(facts: Facts) -> Results:
     if any(isinstance(container, ContainerSeen) and container.common_share for container in nodes.values()):
         yield info(
             "all containers together get the CPU share of one program: on a busy machine a failover takes seconds",
-            hint='set "cgroup-parent": "/" in /etc/docker/daemon.json; then haop down, restart Docker, haop up',
+            hint='if busy programs run outside Docker: set "cgroup-parent": "/" in /etc/docker/daemon.json (for all '
+            "containers); then haop down, restart Docker, haop up",
         )
 
 
