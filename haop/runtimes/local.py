@@ -151,8 +151,11 @@ class LocalRuntime:
 
     def start(self, service: Service) -> None:
         """Start the node script, which then becomes the server."""
-        if self.state(service.name).state in {State.RUNNING, State.PAUSED}:
-            return
+        with self._folders.starting(service.name):
+            if self.state(service.name).state not in {State.RUNNING, State.PAUSED}:
+                self._spawn(service)
+
+    def _spawn(self, service: Service) -> None:
         argv, environment = self._program(service)
         if service.volume and service.volume.source:
             self._folders.give(Path(service.volume.source))

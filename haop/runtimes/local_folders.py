@@ -4,12 +4,14 @@ They belong to the servers' user, who can replace any file with a link, a pipe o
 that user's rights there. Files that haop must be able to trust are elsewhere.
 """
 
+import fcntl
 import logging
 import os
 import shutil
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
+from io import FileIO
 from pathlib import Path, PurePath
 
 from haop import files
@@ -18,6 +20,7 @@ from haop.model.service import Service
 from haop.rights import RunAs
 from haop.runtimes import log_files, markers, os_user, private_files, seal, shared_memory
 from haop.state_file import sync_folder
+from haop.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 
@@ -63,6 +66,26 @@ class LocalFolders:
     def record(self, name: str) -> Path:
         """The record of the node's process; it belongs to haop and not to the servers' user."""
         return self.home.with_name("processes") / f"{name}.json"
+
+    @contextmanager
+    def starting(self, name: str) -> Iterator[None]:
+        """Let one process at a time start a service, as Docker does: a drill may start it while the guard does.
+
+        Raises:
+            DeadlineExceeded: another process does not complete its start.
+        """
+        path = self.record(name).with_suffix(".lock")
+        path.parent.mkdir(parents=True, exist_ok=True)
+
+        def acquired() -> bool:
+            with suppress(BlockingIOError):
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return True
+            return False
+
+        with FileIO(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)) as lock:
+            wait_until(acquired, deadline=60, pause=0.01, waiting_for=f"another process to start {name}")
+            yield
 
     def holds(self, name: str, path: PurePath) -> bool:
         """Whether the data directory has the path."""
@@ -140,6 +163,7 @@ class LocalFolders:
     def remove(self, name: str) -> None:
         """Delete a node's files; the folder is last, so that this can be repeated. The target of a link stays."""
         self.record(name).unlink(missing_ok=True)
+        self.record(name).with_suffix(".lock").unlink(missing_ok=True)
         shared_memory.release(self.data(name), self.run_as)
         if (self.home / name).is_symlink():
             (self.home / name).unlink()

@@ -21,6 +21,7 @@ from tests.conftest import RUNTIMES
 from tests.support import Quiet
 
 DOCS = Path(__file__).parents[2] / "docs"
+TOO_LATE = "the guard had already promoted a standby when it was killed"
 # Which drills change the primary; of the others some may, and it depends on who is quicker.
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
@@ -61,9 +62,11 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
         assert name in IMPOSSIBLE.get(shop.project.spec.runtime, drills())
         return
     report = run.run()
-    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    # The guard has a higher priority than the drill that races to kill it. If it wins, the drill must say just that.
+    outrun = name == "guard-killed" and report.verdict.reasons == (TOO_LATE,)
+    assert report.verdict.word is (Word.INCONCLUSIVE if outrun else Word.PASSED), report.verdict.reasons
     assert report.measured.lost == report.measured.unexpected == report.measured.old_primary == ()
-    assert report.measured.doubts == ()
+    assert report.measured.doubts == ((TOO_LATE,) if outrun else ())
     if name in MOVES | STAYS:
         assert (support.primary_of(shop) != before) == (name in MOVES)
     assert report.new_primary == (None if support.primary_of(shop) == before else support.primary_of(shop))

@@ -6,6 +6,7 @@ What it decides in a failover, a rejoin, a crash is tested on both runtimes, bes
 
 import shutil
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -87,6 +88,16 @@ def fail_over(cluster: Cluster) -> tuple[str, str]:
 
 def silent(event: str, node: str) -> None:
     """A rejoin's and a failover's events."""
+
+
+def test_a_node_that_several_start_at_once_starts_once(shop: Cluster) -> None:
+    node = support.standby_of(shop)
+    shop.runtime.stop(node)
+    before, service = (home(shop, node) / "log").stat().st_size, shop.engine.services()[node]
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(shop.runtime.start, [service] * 4))
+    streams(shop, node)
+    assert (home(shop, node) / "log").read_bytes()[before:].count(b":  haop: follow: ") == 1
 
 
 def test_the_first_node_initialises_once_and_never_again(shop: Cluster) -> None:

@@ -271,6 +271,6 @@ def test_the_control_file_is_read_as_pg_controldata_reads_it(shop: Cluster) -> N
     fields = dict(line.split(":", 1) for line in told.splitlines() if ":" in line)
     assert fields["Latest checkpoint location"].strip() == str(read.checkpoint)
     assert fields["Database cluster state"].strip() == "shut down in recovery"
-    assert read.clean
+    assert (read.standby, read.clean) == (True, False)
     with pytest.raises(HaopError, match="truncated"):
         control.parse(b"short")

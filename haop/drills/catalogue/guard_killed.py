@@ -32,10 +32,11 @@ class GuardKilled(Drill):
     def react(self, stage: Stage) -> None:
         """Kill the guard; start another one, as systemd would."""
         runtime, project = stage.cluster.runtime, stage.cluster.project
+        guard = guarding.running_guard(project)  # before: the promotion follows the fence within milliseconds
         wait_until(
             lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
         )
-        if guard := guarding.running_guard(project):
+        if guard:
             processes.signal_to(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
         if not guard or stage.promotion():
