@@ -6,6 +6,7 @@ import sys
 for name in (
     "startup",
     "status",
+    "watch",
     "up",
     "limit",
     "drill",

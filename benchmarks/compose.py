@@ -1,4 +1,4 @@
-"""`haop up` and `haop status` on Docker Compose, against `docker compose` on a stack written by hand; same images."""
+"""`haop up` on Docker Compose, against `docker compose` on a stack written by hand; same images."""
 
 import shutil
 import subprocess
@@ -22,17 +22,6 @@ def main() -> None:
         })  # fmt: skip
         ours, theirs = found.values()
         ratio("haop up / docker compose up --wait", ours, theirs, 1.3)
-        root, stack = folder / "shop", "stack/compose.yaml"
-        make(root)
-        subprocess.run((HAOP, "-C", str(root), "up"), check=True, capture_output=True)
-        found = in_turn({
-            "haop status": lambda: wall((HAOP, "-C", str(root), "status")),
-            "docker compose ps": lambda: wall(("docker", "compose", "--env-file", ".env", "-f", stack, "ps"), cwd=root),
-        })  # fmt: skip
-        ours, theirs = found.values()
-        word = "met" if ours - theirs <= 0.3 else "MISSED"
-        print(f"  haop status - docker compose ps: {(ours - theirs) * 1000:.0f} ms (at most 300: {word})")
-        subprocess.run((HAOP, "-C", str(root), "down", "--volumes", "--yes"), check=True, capture_output=True)
 
 
 def make(root: Path) -> None:

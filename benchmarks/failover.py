@@ -85,15 +85,20 @@ def main() -> None:
     asked = parser.parse_args()
     install()
     begun, runs = time.monotonic(), kept(asked.into) if asked.into and asked.into.exists() else []
+    cells, given_up = [cell for _ in range(asked.runs) for cell in asked.cells], []
     for name in asked.sides:
-        cells = [cell for _ in range(asked.runs) for cell in asked.cells]
-        for run in measured(openers[name], cells):
+        found = measured(name, openers[name], cells)
+        if len(found) < len(cells):
+            given_up.append(f"{name} after {len(found)} of {len(cells)} repetitions")
+        for run in found:
             runs.append(run)
             if asked.into:
                 with asked.into.open("a") as file:
                     file.write(json.dumps({**run._asdict(), "account": dict(run.account)}) + "\n")
     tell(runs)
     print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {asked.runs} repetitions of each cell")
+    if given_up:
+        raise SystemExit(f"given up: {', '.join(given_up)}")
 
 
 def kept(path: Path) -> list[Run]:
@@ -112,7 +117,7 @@ def install() -> None:
         subprocess.run(argv, check=True, stdout=sys.stderr, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
 
 
-def measured(opener: Opener, cells: Sequence[str]) -> list[Run]:
+def measured(name: str, opener: Opener, cells: Sequence[str]) -> list[Run]:
     """A repetition of each cell named, on as few clusters as possible."""
     found: list[Run] = []
     failures = 0
@@ -130,7 +135,7 @@ def measured(opener: Opener, cells: Sequence[str]) -> list[Run]:
                             break
             except HaopError as error:  # the cluster did not come up, or not down
                 failures += 1
-                print(f"  {opener}: {error.message}", flush=True)
+                print(f"  {name}: {error.message}", flush=True)
     return found
 
 

@@ -12,9 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.haop_side import MAJOR, haop, haop_side
+from benchmarks.haop_side import MAJOR, RUNTIMES, haop, haop_side
 from benchmarks.timing import HAOP
-from haop.model.spec import RUNTIMES
 from tests import support
 
 FAULTS = ("kill", "stop", "pause", "partition")

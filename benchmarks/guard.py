@@ -12,10 +12,9 @@ from typing import NamedTuple, TypeVar
 
 import psutil
 
-from benchmarks.haop_side import FAILOVER, MAJOR, HaopSide, haop_side
+from benchmarks.haop_side import FAILOVER, MAJOR, RUNTIMES, HaopSide, haop_side
 from benchmarks.pgbench import pgbench
 from haop.control import guarding
-from haop.model.spec import RUNTIMES
 from tests import support
 
 T = TypeVar("T")

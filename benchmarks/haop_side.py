@@ -21,6 +21,7 @@ from haop.runtimes.compose import ComposeRuntime
 from tests import support
 
 MAJOR = 15
+RUNTIMES = ("local", "compose")  # of one machine; several hosts have hosts.py
 FAILOVER = "guard failover"
 _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[0-9.]+) s")
 

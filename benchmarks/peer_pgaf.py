@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -42,6 +43,14 @@ SELECT array_agg(reportedstate::text ORDER BY 1) = '{primary,secondary}' AND
 """
 
 
+class Trusted(Login):
+    """A login to a server that asks for no password, which haop's own logins refuse."""
+
+    def parameters(self) -> dict[str, Any]:
+        """The libpq parameters, without host and port."""
+        return {"user": self.user, "dbname": self.database, "sslmode": "disable"}
+
+
 class PgafSide(Peer):
     """Nodes db1 and db2 under one monitor; replication is synchronous while the standby is healthy, by its default."""
 
@@ -55,8 +64,8 @@ class PgafSide(Peer):
         monitor, *ports = free_ports(3)
         self._monitor = Endpoint(HOST, monitor)
         self.nodes = {f"db{number}": Endpoint(HOST, port) for number, port in enumerate(ports, start=1)}
-        self.admin = Login(user="postgres", password="", database="postgres")
-        self.application = Login(user=APPLICATION, password="trusted", database=APPLICATION)
+        self.admin = Trusted(user="postgres", password="", database="postgres")
+        self.application = Trusted(user=APPLICATION, password="trusted", database=APPLICATION)
 
     def make(self) -> None:
         """Make and start the monitor, then one node after the other."""
@@ -97,7 +106,7 @@ class PgafSide(Peer):
 
     def settled(self) -> bool:
         """Whether the monitor has one node as primary and one as secondary, and would have them so."""
-        with connected(self._monitor, Login(user="postgres", password="", database="pg_auto_failover")) as link:
+        with connected(self._monitor, Trusted(user="postgres", password="", database="pg_auto_failover")) as link:
             return link.execute(_SETTLED).fetchone() == (True,)
 
     def end_everything(self) -> None:

@@ -1,0 +1,74 @@
+"""What a look at a healthy cluster costs: the time of `haop status`, and the processor time of `--watch`."""
+
+import os
+import pty
+import select
+import subprocess
+import time
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from benchmarks.haop_side import RUNTIMES, haop_side
+from benchmarks.timing import HAOP, in_turn, succeeds, wall
+from tests import support
+
+SETTLE_SECONDS, SECONDS = 5.0, 30.0
+CPU_PERCENT = 3.0
+
+
+def main() -> None:
+    """Both, on each runtime; on Compose beside `docker compose ps`."""
+    for runtime in RUNTIMES:
+        with support.folder() as folder:
+            (folder / "cluster").mkdir(mode=0o755)
+            with haop_side(runtime, folder / "cluster") as side:
+                print(side.name)
+                side.await_ready()
+                root = side.cluster.project.root
+                programs: dict[str, tuple[str, ...]] = {"haop status": (HAOP, "-C", str(root), "status")}
+                if runtime == "compose":
+                    stack = ("--env-file", str(root / ".env"), "-f", str(root / "stack" / "compose.yaml"))
+                    programs["docker compose ps"] = ("docker", "compose", *stack, "ps")
+                for argv in programs.values():
+                    succeeds(argv)
+                in_turn({name: partial(wall, argv) for name, argv in programs.items()})
+                percent = watched(root)
+                word = "met" if percent < CPU_PERCENT else "MISSED"
+                print(f"  haop status --watch: {percent:.1f} % of a core (under {CPU_PERCENT:g}: {word})", flush=True)
+
+
+def watched(root: Path) -> float:
+    """Per cent of one core that the screen and its children take, on a terminal of 100 by 50.
+
+    Raises:
+        SystemExit: it has ended, or has drawn nothing; either would be cheap.
+    """
+    ours, theirs = pty.openpty()
+    argv = (HAOP, "-C", str(root), "status", "--watch")
+    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "100", "LINES": "50"}
+    with psutil.Popen(argv, stdin=theirs, stdout=theirs, stderr=subprocess.STDOUT, env=environment) as screen:
+        try:
+            drawn(ours, SETTLE_SECONDS)
+            before = sum(screen.cpu_times()[:4])
+            if b"streaming" not in drawn(ours, SECONDS) or screen.poll() is not None:
+                raise SystemExit("haop status --watch does not show the cluster")
+            return 100 * (sum(screen.cpu_times()[:4]) - before) / SECONDS
+        finally:
+            screen.kill()
+            os.close(ours)
+            os.close(theirs)
+
+
+def drawn(terminal: int, seconds: float) -> bytes:
+    """All that is written to a terminal in so many seconds."""
+    end, seen = time.monotonic() + seconds, b""
+    while (left := end - time.monotonic()) > 0:
+        if select.select([terminal], [], [], left)[0]:
+            seen += os.read(terminal, 65536)
+    return seen
+
+
+if __name__ == "__main__":
+    main()
