@@ -48,13 +48,14 @@ def watched(root: Path) -> float:
     ours, theirs = pty.openpty()
     argv = (HAOP, "-C", str(root), "status", "--watch")
     environment = {**os.environ, "TERM": "xterm", "COLUMNS": "100", "LINES": "50"}
-    with psutil.Popen(argv, stdin=theirs, stdout=theirs, stderr=subprocess.STDOUT, env=environment) as screen:
+    with subprocess.Popen(argv, stdin=theirs, stdout=theirs, stderr=subprocess.STDOUT, env=environment) as screen:
         try:
             drawn(ours, SETTLE_SECONDS)
-            before = sum(screen.cpu_times()[:4])
+            process = psutil.Process(screen.pid)
+            before = sum(process.cpu_times()[:4])
             if b"streaming" not in drawn(ours, SECONDS) or screen.poll() is not None:
                 raise SystemExit("haop status --watch does not show the cluster")
-            return 100 * (sum(screen.cpu_times()[:4]) - before) / SECONDS
+            return 100 * (sum(process.cpu_times()[:4]) - before) / SECONDS
         finally:
             screen.kill()
             os.close(ours)
