@@ -87,18 +87,20 @@ def main() -> None:
     begun, runs = time.monotonic(), kept(asked.into) if asked.into and asked.into.exists() else []
     cells, given_up = [cell for _ in range(asked.runs) for cell in asked.cells], []
     for name in asked.sides:
-        found = measured(name, openers[name], cells)
+        found = measured(name, openers[name], cells, asked.into)
         if len(found) < len(cells):
             given_up.append(f"{name} after {len(found)} of {len(cells)} repetitions")
-        for run in found:
-            runs.append(run)
-            if asked.into:
-                with asked.into.open("a") as file:
-                    file.write(json.dumps({**run._asdict(), "account": dict(run.account)}) + "\n")
+        runs += found
     tell(runs)
     print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {asked.runs} repetitions of each cell")
     if given_up:
         raise SystemExit(f"given up: {', '.join(given_up)}")
+
+
+def keep(run: Run, path: Path) -> None:
+    """Append a repetition to that file."""
+    with path.open("a") as file:
+        file.write(json.dumps({**run._asdict(), "account": dict(run.account)}) + "\n")
 
 
 def kept(path: Path) -> list[Run]:
@@ -117,8 +119,8 @@ def install() -> None:
         subprocess.run(argv, check=True, stdout=sys.stderr, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
 
 
-def measured(name: str, opener: Opener, cells: Sequence[str]) -> list[Run]:
-    """A repetition of each cell named, on as few clusters as possible."""
+def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None) -> list[Run]:
+    """A repetition of each cell named, on as few clusters as possible; each is kept in that file as it ends."""
     found: list[Run] = []
     failures = 0
     while len(found) < len(cells) and failures < _MOST_FAILURES:
@@ -129,6 +131,8 @@ def measured(name: str, opener: Opener, cells: Sequence[str]) -> list[Run]:
                     for cell in cells[len(found) :]:
                         run = repeat(one, cell, first=_NUMBERS * (len(found) + 1))
                         found.append(run)
+                        if into:
+                            keep(run, into)
                         print(run.line, flush=True)
                         if run.failed:
                             failures += 1
