@@ -83,8 +83,9 @@ def main() -> None:
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
     parser.add_argument("--into", type=Path, help="append to this file, a line of JSON each; what is there counts, too")
     asked = parser.parse_args()
+    runs = kept(asked.into) if asked.into else []
     install()
-    begun, runs = time.monotonic(), kept(asked.into) if asked.into and asked.into.exists() else []
+    begun = time.monotonic()
     cells, given_up = [cell for _ in range(asked.runs) for cell in asked.cells], []
     for name in asked.sides:
         found = measured(name, openers[name], cells, asked.into)
@@ -104,9 +105,15 @@ def keep(run: Run, path: Path) -> None:
 
 
 def kept(path: Path) -> list[Run]:
-    """Repetitions of an earlier run, which was interrupted."""
-    rows = [json.loads(line) for line in path.read_text().splitlines()]
-    return [Run(**{**row, "seen": gaps.Seen(*row["seen"]) if row["seen"] else None}) for row in rows]
+    """Repetitions of an earlier run, which was interrupted. The file is made now, so that a wrong path costs no run."""
+    try:
+        path.open("a").close()
+        rows = [json.loads(line) for line in path.read_text().splitlines()]
+        return [Run(**{**row, "seen": gaps.Seen(*row["seen"]) if row["seen"] else None}) for row in rows]
+    except OSError as error:
+        raise SystemExit(f"cannot use {path}: {error.strerror}; give --into another file") from None
+    except (ValueError, TypeError, KeyError):
+        raise SystemExit(f"{path} has a line that is no repetition; give --into another file") from None
 
 
 def install() -> None:
