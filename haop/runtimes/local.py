@@ -281,11 +281,11 @@ class LocalRuntime:
         return found.bindir
 
     def _await_log(self, name: str) -> None:
-        """Wait briefly until the log is complete. Programs that the server has started may keep it open longer."""
+        """Wait briefly until the log is complete, unless the node runs. Programs that it started may keep it open."""
         with suppress(DeadlineExceeded):
             wait_until(
-                lambda: log_files.is_complete(self._folders.home, name, self.run_as), deadline=_LOG_SECONDS,
-                pause=0.005, waiting_for=f"the log of {name}",
+                lambda: self.data.process(name) or log_files.is_complete(self._folders.home, name, self.run_as),
+                deadline=_LOG_SECONDS, pause=0.005, waiting_for=f"the log of {name}",
             )  # fmt: skip
 
     def logs(
@@ -295,6 +295,5 @@ class LocalRuntime:
         if not newest_first:
             return log_files.merged(self._folders.home, names, self.run_as, follow=follow, since=since)
         (name,) = names
-        if not self.data.process(name):
-            self._await_log(name)
+        self._await_log(name)
         return log_files.newest_first(self._folders.home, name, self.run_as)

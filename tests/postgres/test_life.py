@@ -1,9 +1,11 @@
 """From nothing to a verified cluster, and down, and up again."""
 
+import logging
 import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from itertools import chain, repeat
 from pathlib import Path
 from threading import Barrier
 
@@ -20,6 +22,7 @@ from haop.operations.down import down
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
+from haop.runtimes.local import LocalRuntime
 from haop.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -181,3 +184,16 @@ def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch:
         assert cluster.runtime.state("db2").state is not State.RUNNING
     finally:
         support.end(cluster)
+
+
+def test_the_log_of_a_node_that_starts_meanwhile_is_not_waited_for(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """It is complete only when the node has ended. The first look is faked: no real start can be timed so exactly."""
+    with support.running(support.make_project(folder / "shop")) as cluster, monkeypatch.context() as patch:
+        assert isinstance(cluster.runtime, LocalRuntime)
+        looks = chain([None], repeat(cluster.runtime.data.process("db2")))
+        patch.setattr(type(cluster.runtime.data), "process", lambda *_: next(looks))
+        with caplog.at_level(logging.DEBUG, logger="haop"):
+            assert support.streaming(cluster).last_decision("db2").startswith("clone: ")
+        assert "waited for the log of db2" in caplog.text, "the wait ended at its deadline"
