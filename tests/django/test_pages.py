@@ -12,6 +12,7 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 
+from haop.control import guard_hold
 from haop.operations.cluster import Cluster
 from haop.waiting import wait_until
 from tests import support
@@ -139,11 +140,12 @@ def test_the_live_page_shows_a_failover(shop: Cluster, demo: Served, browser: An
 
     wait_until(lambda: writes() == old and cells("write") > 8, deadline=30, waiting_for=f"{old} to write")
     picture(browser, screenshots, "live-before")
-    shop.runtime.pause(old)  # a primary that hangs is away long enough to be seen
-    wait_until(lambda: browser.find_elements(By.CSS_SELECTOR, "[data-lane=write] .strip i.gone"), deadline=30,
-               waiting_for="the page to show that nothing can be written")  # fmt: skip
-    picture(browser, screenshots, "live-during")
-    assert fits(browser)
+    with guard_hold.hold(shop.project, "pause"):  # else the failover may be over before the page's next write
+        shop.runtime.pause(old)
+        wait_until(lambda: browser.find_elements(By.CSS_SELECTOR, "[data-lane=write] .strip i.gone"), deadline=30,
+                   waiting_for="the page to show that nothing can be written")  # fmt: skip
+        picture(browser, screenshots, "live-during")
+        assert fits(browser)
     wait_until(lambda: writes() == new, deadline=60, waiting_for=f"{new} to write")
     wait_until(lambda: cells("write") > 12, deadline=30, waiting_for="the page to show it")
     picture(browser, screenshots, "live-after")

@@ -158,7 +158,7 @@ def test_a_long_transaction_is_not_lost_to_a_drill(haop: Haop, shop: Cluster, mo
 
 
 def test_an_outage_that_is_too_long_ends_the_drill(haop: Haop, shop: Cluster) -> None:
-    """A guard takes 1.6 s to be sure that a primary hangs: this one goes on before that."""
+    """The primary goes on before this cluster's guard would replace it."""
     code, out, error = command(haop, shop, "run", "pause", "--max-outage", "1s")
     assert code == 3, out + error
     assert "ended by --max-outage: clients could not write for 1 s" in out
