@@ -7,7 +7,6 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +25,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.render import refresh
 from haop.project import load
 from haop.waiting import wait_until
-from tests import support
+from tests import endless_up, support
 from tests.compose import stacks
 from tests.conftest import ALL_COMBINATIONS, Haop
 
@@ -417,7 +416,7 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
         return exists("container", stacks.container(cluster, node)) and stacks.running(cluster, node)
 
     with stacks.ended(cluster):
-        argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "up")
+        argv = endless_up.argv(cluster.project.root)
         # Ctrl-C reaches the whole group of the terminal, `docker compose` included.
         with subprocess.Popen(
             argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True

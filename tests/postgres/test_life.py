@@ -24,7 +24,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.runtimes.local import LocalRuntime
 from haop.waiting import wait_until
-from tests import support
+from tests import endless_up, support
 from tests.support import Quiet
 
 
@@ -149,7 +149,7 @@ def shared_memory() -> set[int]:
 
 def test_ctrl_c_ends_the_clone_that_up_began_and_the_next_up_completes(folder: Path, runtime: str) -> None:
     cluster = support.make_project(folder / "shop", runtime=runtime)
-    argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "up")
+    argv = endless_up.argv(cluster.project.root)
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             wait_until(
@@ -159,7 +159,9 @@ def test_ctrl_c_ends_the_clone_that_up_began_and_the_next_up_completes(folder: P
         finally:
             process.send_signal(signal.SIGINT)
         assert process.wait(30) == 130
+    cloning = cluster.runtime.state("db2").state
     with support.running(cluster):  # runs `up` again
+        assert cloning is not State.RUNNING
         support.await_health(cluster)
         data = data_of(cluster, "db2")
         left = [data, f"{data}.fence.room"] if runtime == "local" else [data, f"{data}.fence.room", f"{data}.lock"]
