@@ -20,6 +20,7 @@ from uuid import uuid4
 from haop.errors import CommandFailed
 from haop.interrupts import defer_signals
 from haop.rights import RunAs
+from haop.timings import TIME_SCALE
 
 _LOG = logging.getLogger(__name__)
 _CLEANUP_SECONDS = 5.0  # for a program that haop interrupts
@@ -275,7 +276,7 @@ def proxies() -> dict[str, str]:
 
 def _environment(extra: Mapping[str, str] | None) -> dict[str, str]:
     """A small, predictable environment: programs print English, and the operator's PG* variables have no effect."""
-    kept = {key: os.environ[key] for key in ("PATH", "TZ", "LD_LIBRARY_PATH") if key in os.environ}
+    kept = {key: os.environ[key] for key in ("PATH", "TZ", "LD_LIBRARY_PATH", TIME_SCALE) if key in os.environ}
     return {**kept, "LC_ALL": "C", **(extra or {})}
 
 

@@ -22,6 +22,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.errors import HaopError
+from haop.timings import TIME_SCALE
 from tests import support
 
 # In the environment, so that tests which run beside each other have the same.
@@ -59,6 +60,13 @@ def pytest_configure() -> None:
     """Who runs the tests in the background may ignore Ctrl-C and a closed terminal; every child would inherit that."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
+
+
+@pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Tests on servers wait a quarter as long where a wait is policy."""
+    as_shipped = item.get_closest_marker("default_timings") or item.nodeid.startswith(("tests/unit/", "haop/"))
+    os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
 def pytest_collection_finish() -> None:

@@ -11,6 +11,7 @@ from haop import project
 from haop.errors import HaopError
 from haop.monitoring import notifying, serving
 from haop.operations.cluster import Cluster
+from haop.timings import scaled
 
 _LOG = logging.getLogger(__name__)
 _AGAIN_SECONDS = 30.0
@@ -36,7 +37,7 @@ def _must(work: Callable[[Cluster], None], cluster: Cluster) -> None:
             _LOG.exception("an internal error")
         else:
             return
-        time.sleep(_AGAIN_SECONDS)
+        time.sleep(scaled(_AGAIN_SECONDS))
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from haop.errors import DeadlineExceeded
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.progress import Progress
+from haop.timings import scaled
 from haop.waiting import wait_until
 
 STEADY_SECONDS = 60.0
@@ -56,7 +57,7 @@ class Plan:
                 if chance:
                     chance.shuffle(queue)
             if number:
-                time.sleep(SETTLED_SECONDS)  # each begins in calm
+                time.sleep(scaled(SETTLED_SECONDS))  # each begins in calm
                 with suppress(DeadlineExceeded):  # the drill's own check reports the reason
                     wait_until(
                         lambda: _steady(cluster), deadline=STEADY_SECONDS, pause=0.1, waiting_for="a healthy cluster"

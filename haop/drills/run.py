@@ -28,6 +28,7 @@ from haop.operations import access, heal, status
 from haop.operations.cluster import Cluster
 from haop.postgres import drilling
 from haop.progress import Progress
+from haop.timings import scaled
 from haop.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ class DrillRun:
                             self.settle()
                     with self.progress.step("restore redundancy"):
                         self.stage.restore_redundancy(kept=self.drill.keeps_standbys)
-                        time.sleep(COOL_DOWN_SECONDS)
+                        time.sleep(scaled(COOL_DOWN_SECONDS))
                 saved = (
                     "" if self.stage.guarded else self.cluster.engine.save_discarded_wal()
                 )  # the guard does that itself
@@ -184,7 +185,7 @@ class DrillRun:
 
     def warm_up(self) -> None:
         """Wait until writes and pages succeed, before the fault."""
-        with self.progress.step(f"run the clients for {WARM_UP_SECONDS:g} s before the fault"):
+        with self.progress.step(f"run the clients for {scaled(WARM_UP_SECONDS):g} s before the fault"):
             self.stage.await_writes("the first acknowledged write")
             for log in self.ledger.scripts:
                 wait_until(lambda: len(log), deadline=_SCRIPT_SECONDS, waiting_for=f"{log.client} to end")  # noqa: B023
@@ -194,22 +195,22 @@ class DrillRun:
             if self.pages:
                 self.pages.require()
             before = self.written()
-            time.sleep(WARM_UP_SECONDS)
-            self.require_load(self.written() - before)
+            time.sleep(scaled(WARM_UP_SECONDS))
+            self.require_load((self.written() - before) / scaled(WARM_UP_SECONDS))
 
     def written(self) -> int:
         """How many single rows were acknowledged so far."""
         return sum(log.answers.total() for log in self.ledger.writers if log not in self.ledger.transaction_writers)
 
-    def require_load(self, written: int) -> None:
+    def require_load(self, per_second: float) -> None:
         """Doubt the drill if the operator asked for more load than there was in the second before the fault."""
         load = self.options.load
-        wanted = load.writers * WARM_UP_SECONDS / load.pace
+        wanted = load.writers / load.pace
         asked = (load.writers, load.pace) != (DEFAULT_LOAD.writers, DEFAULT_LOAD.pace)
-        if asked and written < wanted / 2:
+        if asked and per_second < wanted / 2:
             self.stage.doubt(
-                f"before the fault the clients wrote only {written:.0f} of the {wanted:.0f} rows per second that were "
-                "asked for: is this machine overloaded?"
+                f"before the fault the clients wrote only {per_second:.0f} of the {wanted:.0f} rows per second that "
+                "were asked for: is this machine overloaded?"
             )
 
     @contextmanager
@@ -253,7 +254,7 @@ class DrillRun:
         if self.pages:
             with self.progress.step("wait for the application's pages"):
                 self.pages.await_recovery()
-        time.sleep(COOL_DOWN_SECONDS)
+        time.sleep(scaled(COOL_DOWN_SECONDS))
 
     def read_back(self) -> None:
         """Find the clients' rows on the primary."""

@@ -24,6 +24,7 @@ from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
 from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
+from haop.timings import scaled
 
 MISSES = 3
 HANG_SECONDS = 1.6
@@ -243,7 +244,7 @@ def _recent(attempts: tuple[float, ...], now: float) -> list[float]:
 
 def _too_soon(attempts: tuple[float, ...], now: float) -> bool:
     recent = _recent(attempts, now)
-    return bool(recent) and now - recent[-1] < _pause(len(recent))
+    return bool(recent) and now - recent[-1] < scaled(_pause(len(recent)))
 
 
 def _pause(failures: int) -> float:

@@ -10,6 +10,7 @@ from haop.model.lsn import Lsn
 from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import Exit, State
+from haop.timings import scaled
 
 STALL_SECONDS = 0.55  # a guard that woke up so late was suspended itself: its missed probes prove nothing
 CRASH_LOOP_SECONDS = 60.0
@@ -283,7 +284,7 @@ def _apply_answer(node: Node, answer: Answer) -> Node:
     well = answer.at if answer.role is Role.PRIMARY else node.streamed
     # A server that answers again after a silence may accept clients again: earlier refusals no longer count.
     refused = () if node.exit or node.misses else node.refusals
-    settled = node.attempts and well - node.attempts[-1] > SETTLED_SECONDS
+    settled = node.attempts and well - node.attempts[-1] > scaled(SETTLED_SECONDS)
     return replace(
         node, role=answer.role, timeline=answer.timeline, answered=answer.at, heard=max(node.heard, answer.at),
         received=received, receivers=answer.receivers, misses=(), refusals=refused, exit=None,

@@ -24,6 +24,7 @@ from haop.model.notify import HEARTBEAT
 from haop.monitoring import sending
 from haop.operations import status
 from haop.operations.cluster import Cluster
+from haop.timings import scaled
 
 _LOG = logging.getLogger(__name__)
 _PAUSE_SECONDS, _LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 60.0, 30.0
@@ -43,7 +44,7 @@ def notify(cluster: Cluster) -> None:
         time.sleep(_PAUSE_SECONDS)
         for recipient in recipients:
             recipient.tell_acts()
-        if time.monotonic() - looked >= _LOOK_SECONDS:
+        if time.monotonic() - looked >= scaled(_LOOK_SECONDS):
             looked = time.monotonic()
             with suppress(HaopError):  # Docker may be restarting
                 findings = status.observe(cluster).findings
@@ -58,7 +59,7 @@ def beat(cluster: Cluster) -> None:
             requests.get(url, timeout=10).raise_for_status()
         except (requests.RequestException, ValueError) as error:  # its text may have the address, a secret
             _LOG.warning("the heartbeat was not received: %s", type(error).__name__)
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(scaled(_LOOK_SECONDS))
 
 
 class _Recipient:
@@ -110,7 +111,7 @@ class _Recipient:
             name, received = f"anybody: {error.message}", False
         if not received:
             _LOG.warning("message not sent to %s", name)
-            self._waits_until = time.monotonic() + _AGAIN_SECONDS
+            self._waits_until = time.monotonic() + scaled(_AGAIN_SECONDS)
         return received
 
     def _remembered(self) -> tuple[datetime, dict[str, str]]:

@@ -24,6 +24,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.postgres.answers import Unanswered
 from haop.postgres.vitals import Patient, Vitals
+from haop.timings import scaled
 
 _SELDOM_SECONDS, _STALE_SECONDS = 60.0, 300.0
 _FAILOVERS = {"failover": "operator", "guard failover": "guard"}  # actions of the audit trail
@@ -111,7 +112,7 @@ class Watcher:
         self._read_trail()
         if time.monotonic() - self._seen_at > _STALE_SECONDS:
             self._closer = None  # Docker does not answer, say: nothing is known any more
-        if time.monotonic() - self._looked_at >= _SELDOM_SECONDS and not self._looking.locked():
+        if time.monotonic() - self._looked_at >= scaled(_SELDOM_SECONDS) and not self._looking.locked():
             threading.Thread(target=self.look_closer, daemon=True).start()  # it may hang, as a network's disk does
         return Seen(
             spec=self._cluster.project.spec, status=observed, vitals=vitals,
