@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from haop import __version__
 from haop.postgres.binaries import installation
 from tests import support
 
@@ -70,9 +71,12 @@ def test_it_runs_in_a_clean_environment(wheel: Path, place: Path) -> None:
 
 
 def test_the_django_kit_alone_brings_nothing_of_the_command_line(place: Path) -> None:
-    build = ("-m", "build", "--wheel", "--outdir", str(place / "kit"), str(CHECKOUT / "haop-django"))
-    ran(sys.executable, *build, cwd=place)
-    (kit,) = (place / "kit").glob("haop_django-*.whl")
+    # Without --wheel, build makes the sdist and then the wheel from it.
+    ran(sys.executable, "-m", "build", "--outdir", str(place / "kit"), str(CHECKOUT / "haop-django"), cwd=place)
+    kit = place / "kit" / f"haop_django-{__version__}-py3-none-any.whl"
+    ran(sys.executable, "-m", "build", "--wheel", "--outdir", str(place), str(CHECKOUT / "haop-django"), cwd=place)
+    with zipfile.ZipFile(kit) as from_sdist, zipfile.ZipFile(place / kit.name) as from_checkout:
+        assert sorted(from_sdist.namelist()) == sorted(from_checkout.namelist())
     ran(sys.executable, "-m", "venv", str(place / "web"), cwd=place)
     python, pip = str(place / "web" / "bin" / "python"), ("-m", "pip", "--quiet", "--disable-pip-version-check")
     ran(python, *pip, "install", str(kit), cwd=place)

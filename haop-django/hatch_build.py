@@ -1,0 +1,18 @@
+"""Selects the files of the kit: they are beside this folder in a checkout, and inside it in an unpacked sdist."""
+
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+PARTS = ("__init__.py", "py.typed", "model", "django")
+
+
+class KitFiles(BuildHookInterface):
+    """Adds the same files to the sdist and to the wheel."""
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:  # noqa: ARG002 - hatchling's signature
+        """Name each part with its place in the archive."""
+        root = Path(self.root)
+        package = root / "haop" if (root / "PKG-INFO").exists() else root.parent / "haop"
+        build_data["force_include"] |= {str(package / part): f"haop/{part}" for part in PARTS}
