@@ -30,6 +30,7 @@ from haop.django.scope import scope
 # A connection for reads that had to use the primary is closed after this time; the next one looks for a standby.
 _SUBSTITUTE_SECONDS = 10.0
 READ_ONLY = "25006"
+_NO_QUEUE = -1  # as `max_waiting` of a pool: its queue is always too long; 0 would mean no limit
 
 
 class DatabaseWrapper(base.DatabaseWrapper):
@@ -47,6 +48,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         self._must_reconnect = self._is_substitute = self._unused = self._connecting = False
         self.has_state = False  # the session has settings, locks or a transaction that later statements may need
         self.next_is_read = False  # the next statement is a read of Django's ORM or of the kit
+        self._taking_from: Any = None  # the pool, while `_open_or_take` asks it for a connection
 
     @cached_property
     def route(self) -> Route:
@@ -75,6 +77,8 @@ class DatabaseWrapper(base.DatabaseWrapper):
     @property
     def pool(self) -> Any:
         """Django's connection pool, with the kit's connections."""
+        if self._taking_from:
+            return self._taking_from
         options = self.settings_dict["OPTIONS"]
         pool_options = {} if options.get("pool") is True else options.get("pool")
         if isinstance(pool_options, dict) and "connection_class" not in pool_options:
@@ -88,8 +92,6 @@ class DatabaseWrapper(base.DatabaseWrapper):
 
     def get_new_connection(self, conn_params: Mapping[str, Any]) -> Any:
         """As Django's; fails at once while the route is down, also with a pool."""
-        if self.pool and (down := self.route.down):
-            raise RouteDown(f"{self.route}: {down.reason}")
         self._must_reconnect = self.has_state = False
         connection = self._open_or_take(conn_params)
         while self.pool and connection.is_gone():  # the pool had it when its server failed
@@ -101,13 +103,27 @@ class DatabaseWrapper(base.DatabaseWrapper):
         return connection
 
     def _open_or_take(self, conn_params: Mapping[str, Any]) -> Any:
-        """A new connection, or one of the pool. The pool is closed when the route goes down."""
-        try:
-            return super().get_new_connection(conn_params)
-        except psycopg.OperationalError as error:
-            if self.pool and (down := self.route.down):
-                raise RouteDown(f"{self.route}: {down.reason}") from error
-            raise
+        """A new connection, or one of the pool.
+
+        A pool is closed once, when the route goes down; a wait in the next pool would last until its timeout. So the
+        pool is chosen before the route is checked, and Django gets no other one: any later outage closes this one.
+        """
+        while pool := self.pool:
+            if down := self.route.down:
+                raise RouteDown(f"{self.route}: {down.reason}")
+            self._taking_from = pool
+            try:
+                return super().get_new_connection(conn_params)
+            except psycopg.OperationalError as error:
+                if pool.max_waiting == _NO_QUEUE:
+                    _close_in_background(pool)  # it may have been opened only now
+                elif down := self.route.down:
+                    raise RouteDown(f"{self.route}: {down.reason}") from error
+                else:
+                    raise
+            finally:
+                self._taking_from = None
+        return super().get_new_connection(conn_params)
 
     def connect(self) -> None:
         """As Django's; a connection that is lost during its setup is closed."""
@@ -243,8 +259,14 @@ class DatabaseWrapper(base.DatabaseWrapper):
 def _close_pool(alias: str) -> None:
     """Close the pool: threads that wait for a connection get an error at once. The next request creates a new pool."""
     if pool := vars(base.DatabaseWrapper)["_connection_pools"].pop(alias, None):  # as Django's `close_pool`
-        # In a new thread: this may be a thread of the pool, which cannot wait for its own end.
-        threading.Thread(target=pool.close, kwargs={"timeout": 0}, name=_POOL_CLOSER, daemon=True).start()
+        # `close` wakes only those who are in the queue, and psycopg lets a thread join the queue of a closed pool.
+        pool.max_waiting = _NO_QUEUE
+        _close_in_background(pool)
+
+
+def _close_in_background(pool: Any) -> None:
+    """The caller may be a thread of the pool, which cannot wait for its own end."""
+    threading.Thread(target=pool.close, kwargs={"timeout": 0}, name=_POOL_CLOSER, daemon=True).start()
 
 
 _POOL_CLOSER = "haop-pool"
