@@ -2,6 +2,7 @@
 
 import csv
 import logging
+import re
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -10,6 +11,7 @@ from dataclasses import dataclass
 from haop.engines.base import Note, ignored
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.derived import POOLER, derived_password
+from haop.model.finding import Finding, Severity
 from haop.model.service import Service, State
 from haop.operations import access
 from haop.operations.cluster import Cluster
@@ -20,6 +22,7 @@ from haop.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _READY_SECONDS = 10.0
+_PREPARES_SINCE = (1, 21)  # templates/pooler.sh.j2 has it, too
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +83,32 @@ def version(cluster: Cluster) -> str:
     if not (pooled := Pooled.of(cluster)):
         raise HaopError("the pooler does not run")
     return pooled[0].runtime.run_script(pooled[0].service, "version").strip()
+
+
+def version_findings(package: str) -> tuple[Finding, ...]:
+    """A warning if that version cannot keep the prepared statements of its clients.
+
+    >>> [len(version_findings(each)) for each in ("1.18.0-1+deb12u1", "1.20.1", "1.21.0", "")]
+    [1, 1, 0, 0]
+    """
+    if not package or tuple(map(int, re.findall(r"\d+", package)[:2])) >= _PREPARES_SINCE:
+        return ()
+    return (
+        Finding(
+            code="pooler-prepared-statements", severity=Severity.WARNING,
+            message=f"prepared statements need PgBouncer 1.21 or newer: through {package} they fail",
+            hint="install a newer one, as from apt.postgresql.org; or turn them off in the driver "
+            "(psycopg: prepare_threshold=None; JDBC: prepareThreshold=0)",
+        ),
+    )  # fmt: skip
+
+
+def findings(cluster: Cluster) -> tuple[Finding, ...]:
+    """The `version_findings` of the running pooler."""
+    try:
+        return version_findings(version(cluster))
+    except HaopError:  # `haop status` reports a pooler that does not run
+        return ()
 
 
 def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:

@@ -79,7 +79,9 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
         assessment = converge.restart(cluster, outdated, progress, consent)
         if not any(finding.code == converge.NEEDED for finding in assessment.findings):
             programs.remember(cluster.project)  # else the next `haop up` reports the changed programs again
-        return replace(assessment, findings=(*assessment.findings, *orphans.findings(() if prune else left)))
+        # These leave the health, and with it the exit code, as it is.
+        warnings = (*orphans.findings(() if prune else left), *pooler.findings(cluster))
+        return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> str:

@@ -325,6 +325,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
     ("pooler-old", lambda facts: replace(facts, pooler="1.18.0-1"), W, None, "PgBouncer 1.18.0-1 lacks"),
+    ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
     ("certificate-ends", ending("db1", 30), W, None, "of db1 ends on"),
     ("certificate-ends", ending("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
     ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),

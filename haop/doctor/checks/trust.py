@@ -5,8 +5,10 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from haop.clock import SYSTEM_CLOCK
+from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
+from haop.operations import pooler
 
 _CODE = "The files in a project's folder decide what haop runs, and as which user."
 _SAFE_POOLER = (1, 26, 1)
@@ -155,6 +157,20 @@ def pooler_old(facts: Facts) -> Results:
         )
 
 
+@checking(
+    Group.SERVERS,
+    code="pooler-prepared-statements",
+    title="PgBouncer supports prepared statements",
+    why="Many drivers prepare statements by default, some only after several uses: the errors begin under load.",
+)
+def pooler_prepared_statements(facts: Facts) -> Results:
+    """A PgBouncer before 1.21."""
+    if isinstance(facts.pooler, Gap):
+        yield facts.pooler
+    else:
+        yield from map(symptom, pooler.version_findings(facts.pooler))
+
+
 TRUST: tuple[Check[Facts], ...] = (
     folder_writable,
     link_among_data,
@@ -164,4 +180,5 @@ TRUST: tuple[Check[Facts], ...] = (
     engine_lets_in,
     certificate_ends,
     pooler_old,
+    pooler_prepared_statements,
 )

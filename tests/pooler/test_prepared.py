@@ -1,0 +1,69 @@
+"""Prepared statements through PgBouncer, which keeps them apart for each client only from version 1.21 on."""
+
+import json
+
+import psycopg
+import pytest
+
+from haop.operations import pooler
+from haop.operations.cluster import Cluster
+from haop.project import load
+from tests import support
+from tests.conftest import require
+from tests.pooler.support import pooler_table, through
+
+CODE = "pooler-prepared-statements"
+
+
+@pytest.fixture(scope="module")
+def shop(runtime):
+    """The image of 15 is Debian 12's, with PgBouncer 1.18."""
+    with support.folder() as folder:
+        postgres = require(15, runtime) if runtime == "compose" else None
+        root = support.make_project(folder / "shop", runtime=runtime, postgres=postgres).project.root
+        config = root / "haop.toml"
+        config.write_text(f"{config.read_text()}{pooler_table(runtime)}")
+        with support.running(Cluster.of(load(root))) as cluster:
+            yield cluster
+
+
+def is_old(cluster):
+    major, minor = pooler.version(cluster).split(".")[:2]
+    return (int(major), int(minor)) < (1, 21)
+
+
+def test_no_client_runs_the_statement_of_another(shop):
+    """At its defaults psycopg prepares a statement at the sixth use; each client calls its first one `_pg3_0`."""
+    add, subtract = "SELECT 100 + %s", "SELECT 100 - %s"
+    with (
+        psycopg.connect(through(shop)) as adder,
+        psycopg.connect(through(shop)) as subtracter,
+        psycopg.connect(through(shop)) as third,
+    ):
+        assert [adder.execute(add, [1]).fetchone() for _ in range(6)] == [(101,)] * 6
+        adder.commit()
+        third.execute("SELECT 1")  # its transaction occupies that server session: the two others share the next one
+        assert [subtracter.execute(subtract, [1]).fetchone() for _ in range(6)] == [(99,)] * 6
+        subtracter.commit()
+        try:
+            answer = adder.execute(add, [1]).fetchone()
+        except psycopg.errors.InvalidSqlStatementName:
+            answer = "no such statement"
+    assert answer == ("no such statement" if is_old(shop) else (101,))
+
+
+def test_a_client_that_does_not_prepare_gets_no_error(shop):
+    with psycopg.connect(through(shop), autocommit=True, prepare_threshold=None) as client:
+        assert [client.execute("SELECT %s + 1", [n]).fetchone()[0] for n in range(10)] == [*range(1, 11)]
+
+
+@pytest.mark.parametrize("command", ["up", "doctor"])
+def test_up_and_doctor_warn_of_an_old_version(shop, haop, command):
+    done = haop("-C", str(shop.project.root), command, "--json")
+    document = json.loads(done.out)
+    found = [finding for part in document.get("checks", [document]) for finding in part["findings"]]
+    warnings = [finding for finding in found if finding["code"] == CODE]
+    assert [finding["severity"] for finding in warnings] == ["warning"] * is_old(shop)
+    assert all("prepared statements need PgBouncer 1.21" in finding["message"] for finding in warnings)
+    if command == "up":
+        assert done.code == 0
