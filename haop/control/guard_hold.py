@@ -6,7 +6,7 @@ holds it while it runs; the guard takes it for each of its acts. It ends with it
 
 import json
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from functools import cache
@@ -15,11 +15,13 @@ from pathlib import Path
 from haop import state_file
 from haop.clock import SYSTEM_CLOCK, Moment, moment
 from haop.control import kernel_lock
+from haop.errors import DeadlineExceeded
 from haop.project import STATE, Project, actor
 from haop.waiting import wait_until
 
 DOWN = "haop down"
 _WAIT_SECONDS = 120.0
+_PROMOTION_SECONDS = 10.0  # a drill that is itself stopped must not prevent a failover
 _GUARD = "guard"
 _held: dict[Path, ExitStack] = {}
 
@@ -114,6 +116,22 @@ def _acquire(project: Project, command: str) -> ExitStack:
     )  # fmt: skip
 
 
+@contextmanager
+def hold_promotion(project: Project) -> Iterator[None]:
+    """For the drill that kills the guard: while the context is open, a failover waits after the fence."""
+    with kernel_lock.locked(project.root, _promotion_file(project), {}):
+        yield
+
+
+def await_promotion_allowed(project: Project) -> None:
+    """For the guard, after the fence: wait while a running drill holds the promotion, for some seconds at most."""
+    with suppress(DeadlineExceeded):
+        wait_until(
+            lambda: not kernel_lock.holder(_promotion_file(project)), deadline=_PROMOTION_SECONDS,
+            waiting_for="the drill to allow the promotion",
+        )  # fmt: skip
+
+
 def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
     if pause := paused(project):
@@ -165,6 +183,10 @@ def down_since(project: Project) -> datetime | None:
 
 def _acting_file(project: Project) -> Path:
     return _file(project.root, "acting")
+
+
+def _promotion_file(project: Project) -> Path:
+    return _file(project.root, "promotion-held")
 
 
 def _pause_file(project: Project) -> Path:

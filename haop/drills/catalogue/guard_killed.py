@@ -26,20 +26,22 @@ class GuardKilled(Drill):
         return None if watched else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
-        """Kill the primary."""
+        """Kill the primary. The promotion would follow the fence within milliseconds, so the guard is made to wait."""
+        stage.until_undone.enter_context(guard_hold.hold_promotion(stage.cluster.project))
         stage.cluster.runtime.kill(stage.target)
 
     def react(self, stage: Stage) -> None:
         """Kill the guard; start another one, as systemd would."""
         runtime, project = stage.cluster.runtime, stage.cluster.project
-        guard = guarding.running_guard(project)  # before: the promotion follows the fence within milliseconds
+        guard = guarding.running_guard(project)
         wait_until(
             lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
         )
         if guard:
             processes.signal_to(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
-        if not guard or stage.promotion():
+        stage.until_undone.close()  # the next guard does not wait
+        if not guard or stage.promotion():  # a guard that an older haop has started does not wait
             stage.doubt("the guard had already promoted a standby when it was killed")
         stage.hold(2)
         self.undo(stage)

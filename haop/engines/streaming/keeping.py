@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
-from haop.control import intent
+from haop.control import guard_hold, intent
 from haop.engines.base import Examined, Note, Promotion
 from haop.engines.streaming import discarded_wal, recovering, reinstating, unconfirmed, upstream
 from haop.engines.streaming.failover import Failover, PromotionPolicy
@@ -56,7 +56,13 @@ class StreamingKeeper:
         members, policy = self._members, PromotionPolicy.of(self._members)
         if not certain:
             policy = replace(policy, unconfirmed=frozenset(node.name for node in members.spec.nodes))
-        done = Failover(members, None, policy, silent).run(UNSEEN, note)
+
+        def note_and_wait(event: str, node: str) -> None:
+            note(event, node)
+            if event == "fenced":
+                guard_hold.await_promotion_allowed(members.project)
+
+        done = Failover(members, None, policy, silent).run(UNSEEN, note_and_wait)
         with suppress(HaopError):  # the failover is complete; `reconcile` writes the record again
             unconfirmed.settle(members.project, done.node)
         return done
