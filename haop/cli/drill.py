@@ -1,11 +1,11 @@
 """drill: cause a failure on purpose, and measure its effect on clients."""
 
-from typing import Annotated, Literal
+from typing import Annotated
 
 import typer
 
 from haop.cli import drill_alert, drill_past, drill_run, healing
-from haop.cli.drill_options import RunOptions, runs_drills
+from haop.cli.drill_options import Fault, RunOptions, runs_drills
 from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 
 app = typer.Typer(
@@ -26,10 +26,7 @@ def group() -> None:
 def failover(
     ctx: typer.Context,
     *,
-    fault: Annotated[
-        Literal["kill", "stop", "pause", "partition"],
-        typer.Option(help="How the primary fails; see haop drill list."),
-    ] = "kill",
+    fault: Annotated[Fault, typer.Option(help="How the primary fails; see haop drill list.")] = "kill",
     options: RunOptions,
 ) -> None:
     """Make the primary fail under load, and measure the failover.

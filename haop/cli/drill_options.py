@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -14,6 +14,7 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from haop.drills.options import DrillOptions
 
+Fault = Literal["kill", "stop", "pause", "partition"]  # the drills of haop drill failover
 _LONGEST_TEXT = 300
 _LARGEST_SCRIPT = 2**20
 

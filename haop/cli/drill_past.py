@@ -1,9 +1,10 @@
 """drill list, history, show: the catalogue, and past drills."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, get_args
 
 import typer
 
+from haop.cli.drill_options import Fault
 from haop.cli.options import JsonOption, load_project, open_cluster
 from haop.errors import Refused
 
@@ -50,7 +51,13 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
              "available": not reasons[name], "reason": reasons[name]}
             for name, drill in drills().items()
         ]  # fmt: skip
-        console.print_json({"schema": "haop.drill.list/2", "drills": listed})
+        # The values of haop drill failover --fault, with the keys of haop.drill.list/1.
+        faults = [
+            {"drill": "failover", "fault": name, "does": drill.does, "rehearses": drill.rehearses,
+             "shows": drill.expects, "available": not reasons[name], "reason": reasons[name]}
+            for name, drill in ((name, drills()[name]) for name in get_args(Fault))
+        ]  # fmt: skip
+        console.print_json({"schema": "haop.drill.list/2", "drills": listed, "faults": faults})
     else:
         console.OUT.print(drill_report.catalogue(reasons))
 
