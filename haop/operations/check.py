@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import chain
 
+from haop.control.audit import record
 from haop.errors import ConnectionFailed, NoPrimary
 from haop.model.checking import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
 from haop.model.hba import judge_rules
@@ -13,8 +14,9 @@ from haop.operations import access, application
 from haop.operations import status as status_operation
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
-from haop.postgres import privileges, proving
+from haop.postgres import privileges, proving, roles
 from haop.postgres.comparing import TableComparison
+from haop.postgres.connection import connected
 from haop.progress import Progress
 
 # A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).
@@ -26,7 +28,7 @@ _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 def check(
     cluster: Cluster, progress: Progress, *, contents: bool, url: str | None = None, patience: float = PATIENCE_SECONDS
 ) -> Checked:
-    """Run all checks. Writes one token for each table to the WAL, and nothing else.
+    """Run all checks. Writes one token for each table to the WAL, and creates haop's reading role if it is missing.
 
     Args:
         cluster: its primary must answer; other nodes that do not answer are "not compared".
@@ -76,6 +78,7 @@ class _Checking:
         step = self.progress.step
         try:
             databases = proving.databases(self.primary.endpoint, self.admin)
+            self.add_reader()  # before the token, so that every standby that replays it has the role
             with step("every standby replays a token written on the primary"):
                 checks = [*self.replay()]
             with step("check that standbys refuse writes; check the replication role, TLS and pg_hba.conf"):
@@ -91,6 +94,15 @@ class _Checking:
             at=self.status.at, primary=self.primary.name, checks=tuple(checks), readings=tuple(readings),
             findings=self.assessment.findings,
         )  # fmt: skip
+
+    def add_reader(self) -> None:
+        """The first release had no role for reading tables, and its clusters are checked before any `haop up`."""
+        with connected(self.primary.endpoint, self.admin, answer_seconds=self.patience) as link:
+            if link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", [roles.READER]).fetchone():
+                return
+            link.execute("SET synchronous_commit = local")
+            roles.ensure_reader(link, self.cluster.secrets.reader_password)
+        record(self.cluster.project, "change roles", f"created {roles.READER}")
 
     def replay(self) -> Iterator[Check]:
         results = proving.replay_seconds(self.primary.endpoint, self.standbys, self.admin, deadline=self.patience)
