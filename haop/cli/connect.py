@@ -2,6 +2,8 @@
 
 import os
 import pwd
+import re
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
@@ -11,12 +13,14 @@ from haop.cli.options import JsonOption, node_argument, open_cluster
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from haop.operations.cluster import Cluster
     from haop.operations.dsn import Target
 
 _PSQL_OPTIONS = "haop.psql_options"
+# psql shows no SQLSTATE, so the texts of insufficient_privilege are all there is; only a hint depends on them.
+_DENIED = re.compile(rb"(?:ERROR|FATAL): +(?:42501: )?(?:permission denied|must be |must have )|no password supplied")
 
 
 class PassThroughCommand(TyperCommand):
@@ -63,6 +67,9 @@ def psql(
     With --superuser, search_path is empty, so that a function left by the application's owner cannot run with your
     rights. Write the schema: public.orders, \\dt public.*, CREATE EXTENSION pg_stat_statements SCHEMA public.
 
+    For scripts that expect the superuser, set psql_superuser = true under [compatibility] in haop.toml: then psql
+    always connects as postgres, with the schema public in search_path.
+
     \b
     Exit codes: 0 success, 1 psql failed, 2 no standby is streaming, 4 no primary or two primaries.
 
@@ -74,7 +81,6 @@ def psql(
       haop psql --superuser -c "SELECT * FROM pg_stat_replication"
       haop psql < changes.sql
     """
-    from haop.cli.console import ERR
     from haop.operations import psql as operation
 
     if sum((node is not None, primary, standby)) > 1:
@@ -83,15 +89,49 @@ def psql(
     which = operation.Which.STANDBY if standby else operation.Which.PRIMARY
     chosen = cluster.require_node(node) if node else operation.choose(cluster, which)
     arguments = [f"--command={sql}" for sql in command or []] + ([f"--dbname={database}"] if database else [])
-    if shown := superuser and ERR.is_terminal:
-        ERR.print(_SCHEMA_REMARK, style="dim")
-    if operation.psql(cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]], superuser=superuser):
-        if superuser and not shown:
-            ERR.print(_SCHEMA_REMARK)
+    run = partial(operation.psql, cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]])
+    if cluster.project.spec.compatibility.psql_superuser:
+        operation.require_safe_public(cluster, chosen, database)
+        code = run(superuser=True)
+    elif superuser:
+        code = _psql_as_superuser(run)
+    else:
+        code = _psql_as_owner(run, cluster.project.spec.owner)
+    if code:
         raise typer.Exit(1)
 
 
-_SCHEMA_REMARK = "as superuser, write table names with their schema: public.orders, \\dt public.*"
+def _psql_as_superuser(run: "Callable[..., int]") -> int:
+    from haop.cli.console import ERR
+
+    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
+    if ERR.is_terminal:
+        ERR.print(remark, style="dim")
+    if (code := run(superuser=True)) and not ERR.is_terminal:
+        ERR.print(remark)
+    return code
+
+
+def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
+    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors ends with 0."""
+    from haop.cli.console import ERR
+    from haop.cli.stderr_watch import watch_stderr
+    from haop.model.compatibility import PSQL_SETTING
+
+    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
+        code = run(superuser=False)
+        may_lack_rights = bool(code)
+    else:
+        with watch_stderr(_DENIED) as denied:
+            code = run(superuser=False)
+        may_lack_rights = denied.is_set()
+    if may_lack_rights:
+        ERR.print(
+            f"hint:  haop psql connects as {owner}; if permission is denied, add --superuser, or for existing scripts "
+            f"set {PSQL_SETTING}",
+            soft_wrap=True,
+        )
+    return code
 
 
 def _open_as_same_user(ctx: typer.Context) -> "Cluster":

@@ -83,10 +83,11 @@ def events(
     from haop.model.text import one_line
     from haop.operations import logs
 
-    for event in logs.events(load_project(ctx), since=_start(since), last=last):
+    project = load_project(ctx)
+    for event in logs.events(project, since=_start(since), last=last):
         if as_json:
             at = event.at.isoformat(timespec="milliseconds")
-            console.print_line({"schema": "haop.event/1", **asdict(event), "at": at})
+            console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))
         else:
             when = event.at.astimezone().strftime("%Y-%m-%d %H:%M:%S")
             console.print_plain(

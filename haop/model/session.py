@@ -39,9 +39,13 @@ def superuser(major: int) -> Mapping[str, str]:
     return {**own(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
 
 
-def interactive(user: str) -> Mapping[str, str]:
-    """The settings of `haop psql`. The superuser must name the schema of other roles' objects."""
-    return {"search_path": "", "role": "none", "local_preload_libraries": ""} if user == SUPERUSER else {}
+def interactive(user: str, *, public: bool) -> Mapping[str, str]:
+    """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
+
+    pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table.
+    """
+    search_path = "public" if public else ""
+    return {"search_path": search_path, "role": "none", "local_preload_libraries": ""} if user == SUPERUSER else {}
 
 
 def options(settings: Mapping[str, str]) -> str:

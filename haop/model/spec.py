@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Self
 
+from haop.model.compatibility import Compatibility
 from haop.model.containers import ComposeSpec
 from haop.model.guard import GuardSpec
 from haop.model.hosts import PROXY, VOTER, WATCHER, HostsSpec
@@ -104,6 +105,7 @@ class ClusterSpec:
     parameters: Mapping[str, str]
     guard: GuardSpec = field(default_factory=GuardSpec)
     notify: bool = False  # whether the guard tells somebody what happened
+    compatibility: Compatibility = field(default_factory=Compatibility)
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
@@ -192,6 +194,7 @@ class ClusterSpec:
             parameters=parameters_from(postgres.table("parameters", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
             notify=notifies(top),
+            compatibility=Compatibility.from_table(top.table("compatibility", required=False)),
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,

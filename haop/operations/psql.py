@@ -6,12 +6,14 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from enum import StrEnum
 
 from haop.errors import Refused
 from haop.model import passfile, proof, session
 from haop.model.refusing import no_primary_error
 from haop.operations.cluster import Cluster
+from haop.postgres import privileges, proving
 from haop.process import hand_over
 from haop.runtimes.base import Enterable, Equipped
 
@@ -46,6 +48,29 @@ def choose(cluster: Cluster, which: Which) -> str:
     return status.primary.name
 
 
+def require_safe_public(cluster: Cluster, node: str, database: str | None) -> None:
+    """Refuse to put `public` into the superuser's search_path if an ordinary role has overloads there.
+
+    Although pg_catalog is searched first, a function whose argument types fit better wins, and would run with the
+    superuser's rights. Looks into the application's database and the one that is named.
+
+    Raises:
+        Refused: names the functions and operators.
+        ConnectionFailed: the server did not answer.
+    """
+    endpoint, admin = cluster.runtime.endpoint(node), cluster.accounts.admin
+    for name, allows_connections in proving.databases(endpoint, admin):
+        if name not in {cluster.project.spec.database, database} or not allows_connections:
+            continue
+        if found := privileges.overloads(endpoint, replace(admin, database=name)):
+            raise Refused(
+                f"psql_superuser is not safe in database {name}: these objects of ordinary roles could be called "
+                f"instead of PostgreSQL's own, with the superuser's rights: {', '.join(found)}",
+                hint="remove psql_superuser from haop.toml; then, with haop psql --superuser, drop or rename them, or "
+                "read them and ALTER ... OWNER TO postgres",
+            )
+
+
 def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bool) -> int:
     """Run psql on a node, on haop's terminal. Returns psql's exit code.
 
@@ -69,10 +94,11 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
 def _connection(cluster: Cluster, node: str, user: str) -> dict[str, str]:
     """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
+    public = cluster.project.spec.compatibility.psql_superuser
     return {
         "PGHOST": endpoint.host, "PGPORT": str(endpoint.port), "PGUSER": user,
         "PGDATABASE": cluster.project.spec.database, "PGAPPNAME": "haop psql", "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": session.options(session.interactive(user)),
+        "PGOPTIONS": session.options(session.interactive(user, public=public)),
         **(proof.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **proof.variables(None)}),
     }  # fmt: skip
 

@@ -37,6 +37,16 @@ def role_facts(endpoint: Endpoint, admin: Login, role: str) -> RoleFacts | None:
     )  # fmt: skip
 
 
+def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
+    """Functions and operators of ordinary roles in the schema public that have the name of a superuser's.
+
+    Raises:
+        ConnectionFailed: the server did not answer.
+    """
+    with connected(endpoint, admin) as link:
+        return tuple(name for (name,) in link.execute(query("overloads")))
+
+
 def _holdings(endpoint: Endpoint, login: Login, role: str, *, shared: bool) -> Iterator[str]:
     with connected(endpoint, login) as link, link.cursor(row_factory=dict_row) as cursor:
         link.execute("SELECT set_config('haop.role', %s, false)", [role])

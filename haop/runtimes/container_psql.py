@@ -36,7 +36,7 @@ def argv(
         "PGDATABASE": spec.database,
         **proof.variables(f"{secrets}/ca.crt"),
         "PGAPPNAME": "haop psql",
-        "PGOPTIONS": session.options(session.interactive(user)),
+        "PGOPTIONS": session.options(session.interactive(user, public=spec.compatibility.psql_superuser)),
     }
     options = [option for name, value in environment.items() for option in ("--env", f"{name}={value}")]
     keyboard = ("--interactive", "--tty", "--env", "TERM") if terminal else ("--interactive",)
