@@ -1,5 +1,6 @@
 """What this machine has, which tests run and in which order, the seed, and what tests share."""
 
+import fcntl
 import gc
 import os
 import pwd
@@ -53,6 +54,7 @@ LONG = {"tests/unit/test_decide_search.py", "tests/unit/test_trail.py", "tests/u
 ONE_LIFE = "tests/cli/test_commands.py::test_failover_and_rejoin_by_hand"
 # `make matrix` and `make soak`: every test on every runtime and version that it is for.
 ALL_COMBINATIONS = bool(os.environ.get("HAOP_MATRIX") or os.environ.get("HAOP_SOAK"))
+SOAK = bool(os.environ.get("HAOP_SOAK"))
 REQUIRED = set(filter(None, os.environ.get("HAOP_REQUIRE", "").split(",")))
 
 
@@ -282,6 +284,17 @@ def folder() -> Iterator[Path]:
     """A temporary folder that the servers' user can enter."""
     with support.folder() as path:
         yield path
+
+
+@pytest.fixture
+def default_ports() -> Iterator[None]:
+    """For a test in which haop chooses the ports: two at once would choose the same."""
+    folder = os.open(Path(__file__).parent, os.O_RDONLY)
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(folder)
 
 
 @pytest.fixture

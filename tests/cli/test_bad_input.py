@@ -103,6 +103,7 @@ NEED_A_PROJECT = [path for path in every_command() if path not in {("init",), ("
 # --- haop.toml
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("command", NEED_A_PROJECT, ids=" ".join)
 def test_a_command_outside_a_project(refused: Refusals, command: tuple[str, ...]) -> None:
     more = {
@@ -118,16 +119,19 @@ def test_a_command_outside_a_project(refused: Refusals, command: tuple[str, ...]
     refused(*command, *more, says=("no haop.toml in", "or its parent folders", "haop init"))
 
 
+@pytest.mark.quick
 def test_a_folder_that_is_not_there(refused: Refusals) -> None:
     refused("-C", "nowhere", "status", says=("folder nowhere does not exist",))
 
 
+@pytest.mark.quick
 def test_broken_toml_is_told_with_file_and_line(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", "^postgres = .*", "postgres = = 18")
     line = next(i for i, text in enumerate((shop / "haop.toml").read_text().splitlines(), 1) if "= =" in text)
     refused("-C", "shop", "up", says=(f"{shop}/haop.toml", f"line {line}"))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("old", "new", "says"),
     [
@@ -167,6 +171,7 @@ def test_a_key_that_cannot_be_used(refused: Refusals, shop: Path, old: str, new:
     refused("-C", "shop", "render", says=says)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("old", "new", "says"),
     [
@@ -209,6 +214,7 @@ def test_a_key_of_the_stack_that_cannot_be_used(refused: Refusals, stack: Path, 
         refused("-C", "stack", command, says=(f"error: {stack}/haop.toml: {says}",))
 
 
+@pytest.mark.quick
 def test_ports_of_the_stack_that_clash(refused: Refusals, stack: Path) -> None:
     spec, config = load(stack).spec, stack / "haop.toml"
     whole, node = config.read_text(), spec.nodes[1]
@@ -220,6 +226,7 @@ def test_ports_of_the_stack_that_clash(refused: Refusals, stack: Path) -> None:
         refused("-C", "stack", "up", says=(f"haop.toml: web.port: {port} is already the port of {holder}",))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("text", "says"),
     [
@@ -240,6 +247,7 @@ def test_an_application_that_haop_does_not_run(refused: Refusals, shop: Path, te
     refused("-C", "shop", "up", says=(f"error: {shop}/haop.toml: {says}",))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("table", ["redis", "compose"])
 def test_what_stands_beside_the_nodes_needs_containers(refused: Refusals, shop: Path, table: str) -> None:
     with (shop / "haop.toml").open("a") as config:
@@ -247,22 +255,26 @@ def test_what_stands_beside_the_nodes_needs_containers(refused: Refusals, shop: 
     refused("-C", "shop", "up", says=(f'{shop}/haop.toml: {table}: only with runtime = "compose"', "not 'local'"))
 
 
+@pytest.mark.quick
 def test_a_redis_without_a_password(refused: Refusals, stack: Path) -> None:
     edit(stack / ".env", "^REDIS_PASSWORD=.*", "")
     refused("-C", "stack", "render", says=(f"{stack}/.env: REDIS_PASSWORD is missing or empty", "add REDIS_PASSWORD="))
 
 
+@pytest.mark.quick
 @pytest.mark.usefixtures("no_engine")
 def test_an_engine_that_does_not_answer(refused: Refusals, stack: Path) -> None:
     refused("-C", "stack", "up", says=("Docker does not answer at", "/nonexistent.sock", "start Docker, or install it"))
 
 
+@pytest.mark.quick
 def test_duplicate_ports(refused: Refusals, shop: Path) -> None:
     port = load(shop).spec.nodes[0].port
     edit(shop / "haop.toml", f"^port = {port + 1}", f"port = {port}")
     refused("-C", "shop", "up", says=(f"nodes[1].port: {port} is already the port of node 'db1'",))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(("setting", "says"), [
     ('shared_buffers = "lots"', ("shared_buffers", "lots")),
     ("max_conections = 200", ("max_conections",)),
@@ -276,6 +288,7 @@ def test_a_setting_that_postgres_rejects(refused: Refusals, shop: Path, setting:
 # --- The machine
 
 
+@pytest.mark.quick
 def test_a_port_in_use_is_told_with_its_holder(refused: Refusals, shop: Path) -> None:
     port = load(shop).spec.nodes[1].port
     with socket.socket() as taken:
@@ -291,6 +304,7 @@ def missing_version() -> int:
     pytest.skip("every supported version of PostgreSQL is on this machine")
 
 
+@pytest.mark.quick
 def test_a_version_that_is_not_here(refused: Refusals, shop: Path) -> None:
     wanted = missing_version()
     here = ", ".join(map(str, support.available()))
@@ -300,18 +314,21 @@ def test_a_version_that_is_not_here(refused: Refusals, shop: Path) -> None:
     refused("-C", "shop", "up", says=(f"PostgreSQL {wanted} is not installed on this machine; installed: {here}",))
 
 
+@pytest.mark.quick
 def test_programs_that_are_not_where_they_should_be(refused: Refusals, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HAOP_PG_BINDIR", raising=False)
     asked = ("init", "new", "--runtime", "local", "--pg-bindir", "/proc")
     refused(*asked, says=("/proc does not have all of PostgreSQL's programs", "initdb"))
 
 
+@pytest.mark.quick
 def test_an_unwritable_folder(refused: Refusals, folder: Path) -> None:
     (folder / "file").touch()
     refused("init", "file/deep/shop", says=("cannot write to", "Not a directory"))
     refused("init", "/proc/shop", says=("cannot write to /proc/shop",))
 
 
+@pytest.mark.quick
 def test_a_folder_of_another_user(refused: Refusals, shop: Path) -> None:
     if AS_ROOT:
         pytest.skip("root may write to every folder; a read-only file system is tried instead")
@@ -319,12 +336,14 @@ def test_a_folder_of_another_user(refused: Refusals, shop: Path) -> None:
     refused("-C", "shop", "up", says=("cannot write to", "check its owner"))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("length", [300, 5000])
 def test_a_name_that_is_too_long(refused: Refusals, length: int) -> None:
     refused("init", "x" * length, says=("File name too long",))
     refused("-C", "x" * length, "status", says=("File name too long",))
 
 
+@pytest.mark.quick
 def test_a_path_that_is_too_long(haop: Haop, refused: Refusals, folder: Path) -> None:
     deep = "/".join(["x" * 200] * 5)
     refused("init", deep, says=("too long for PostgreSQL", "at most 900 bytes"))
@@ -335,6 +354,7 @@ def test_a_path_that_is_too_long(haop: Haop, refused: Refusals, folder: Path) ->
     refused("-C", deep, "up", says=("too long for PostgreSQL", "at most 900 bytes"))
 
 
+@pytest.mark.quick
 def test_a_folder_that_the_servers_user_cannot_enter(haop: Haop, refused: Refusals, folder: Path) -> None:
     if not AS_ROOT:
         pytest.skip("only root runs the servers as another user")
@@ -344,23 +364,27 @@ def test_a_folder_that_the_servers_user_cannot_enter(haop: Haop, refused: Refusa
     refused("-C", "closed/shop", "up", says=says)
 
 
+@pytest.mark.quick
 def test_an_unknown_user_of_the_servers(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", r"^\[local\].*", '[local]\nuser = "nosuchuser"')
     refused("-C", "shop", "up", says=("local.user", "'nosuchuser'"))
 
 
+@pytest.mark.quick
 def test_root_as_the_user_of_the_servers(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", r"^\[local\].*", '[local]\nuser = "root"')
     says = "PostgreSQL refuses to run as root" if AS_ROOT else "only root can run servers as another user"
     refused("-C", "shop", "up", says=("local.user", says))
 
 
+@pytest.mark.quick
 def test_a_data_directory_of_another_version(refused: Refusals, shop: Path) -> None:
     (data := shop / ".haop" / "local" / "db2" / "data").mkdir(parents=True)
     (data / "PG_VERSION").write_text("13\n")
     refused("-C", "shop", "up", says=(f"{data} has data of PostgreSQL 13; haop.toml says", "set postgres = 13"))
 
 
+@pytest.mark.quick
 def test_a_data_directory_of_another_cluster(refused: Refusals, shop: Path) -> None:
     local = shop / ".haop" / "local"
     (control := local / "db2" / "data" / "global" / "pg_control").parent.mkdir(parents=True)
@@ -374,16 +398,19 @@ def test_a_data_directory_of_another_cluster(refused: Refusals, shop: Path) -> N
 # --- .env
 
 
+@pytest.mark.quick
 def test_a_missing_env(refused: Refusals, shop: Path) -> None:
     (shop / ".env").unlink()
     refused("-C", "shop", "up", says=(f"{shop}/.env: cannot be read (No such file", "restore it"))
 
 
+@pytest.mark.quick
 def test_an_env_that_lacks_a_key(refused: Refusals, shop: Path) -> None:
     edit(shop / ".env", "^REWIND_PASSWORD=", "REWIND_PASWORD=")
     refused("-C", "shop", "up", says=(f"{shop}/.env: REWIND_PASSWORD is missing", "did you mean 'REWIND_PASWORD'?"))
 
 
+@pytest.mark.quick
 def test_an_env_that_others_can_read(refused: Refusals, shop: Path) -> None:
     (shop / ".env").chmod(0o644)
     refused("-C", "shop", "status", says=("readable by others (mode 644)", f"chmod 600 {shop}/.env"))
@@ -392,6 +419,7 @@ def test_an_env_that_others_can_read(refused: Refusals, shop: Path) -> None:
 # --- Words on the command line
 
 
+@pytest.mark.quick
 def test_values_that_do_not_work_are_not_offered(refused: Refusals) -> None:
     refused("init", "new", "--nodes", "1", says=("--nodes", "2<=x<=9"))
     refused("init", "new", "--nodes", "10", says=("--nodes", "2<=x<=9"))
@@ -403,6 +431,7 @@ def test_values_that_do_not_work_are_not_offered(refused: Refusals) -> None:
     refused("explode", says=("No such command 'explode'",))
 
 
+@pytest.mark.quick
 def test_wishes_that_would_not_load_write_nothing(refused: Refusals, folder: Path) -> None:
     refused("init", "new", "--name", "Bad Name", says=("cluster.name: expected a name", "not 'Bad Name'"))
     refused("init", "new", "--database", "my-db", says=("database.name: expected a name", "not 'my-db'"))
@@ -411,12 +440,14 @@ def test_wishes_that_would_not_load_write_nothing(refused: Refusals, folder: Pat
     assert not (folder / "new").exists()
 
 
+@pytest.mark.quick
 def test_init_overwrites_nothing(refused: Refusals, folder: Path) -> None:
     (folder / "mine").mkdir()
     (folder / "mine" / ".env").write_text("PRECIOUS=1\n")
     refused("init", "mine", says=("already has a .env", "does not overwrite it"))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     "command", [("logs", "--node", "db9"), ("failover", "--to", "db9"), ("rejoin", "db9")], ids=lambda words: words[0]
 )
@@ -424,10 +455,12 @@ def test_an_unknown_node(refused: Refusals, shop: Path, command: tuple[str, ...]
     refused("-C", "shop", *command, says=("there is no node 'db9'", "nodes: db1, db2"))
 
 
+@pytest.mark.quick
 def test_a_since_that_is_no_duration(refused: Refusals, shop: Path) -> None:
     refused("-C", "shop", "logs", "--since", "yesterday", says=("--since", "10min", "'yesterday'"))
 
 
+@pytest.mark.quick
 def test_a_file_in_stack_that_was_edited_by_hand_is_kept(refused: Refusals, shop: Path) -> None:
     with (shop / "stack" / "postgresql.conf").open("a") as file:
         file.write("work_mem = '7MB'  # mine\n")
@@ -436,6 +469,7 @@ def test_a_file_in_stack_that_was_edited_by_hand_is_kept(refused: Refusals, shop
         assert "-work_mem = '7MB'  # mine" in told
 
 
+@pytest.mark.quick
 def test_deleting_data_needs_an_answer(haop: Haop, refused: Refusals, shop: Path) -> None:
     (data := shop / ".haop" / "local" / "db1").mkdir(parents=True)
     refused("-C", "shop", "down", "--volumes", says=("Delete all data of cluster 'shop'?", "not a terminal", "--yes"))
@@ -617,6 +651,7 @@ def test_a_disk_that_is_mounted_read_only(refused: Refusals, disk: Callable[[str
     refused("init", "disk/second", says=("cannot write to", "Read-only file system"))
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("time", ["99999999999h", "soon"])
 def test_a_pause_without_an_end_that_can_be_reckoned(refused: Refusals, shop: Path, time: str) -> None:
     refused("-C", "shop", "guard", "pause", "--for", time, says=(f"--for {time}",))

@@ -105,6 +105,7 @@ def in_a_process(*argv: str, cwd: Path, **environment: str) -> subprocess.Comple
 # --- init
 
 
+@pytest.mark.quick
 def test_init_writes_the_files_with_their_modes(haop: Haop, folder: Path) -> None:
     done = made(haop, "modes")
     root = folder / "modes"
@@ -120,6 +121,7 @@ def test_init_writes_the_files_with_their_modes(haop: Haop, folder: Path) -> Non
     assert ".env.example" not in ignored
 
 
+@pytest.mark.quick
 def test_secrets_are_random_and_the_example_has_none(haop: Haop, folder: Path) -> None:
     made(haop, "one")
     made(haop, "two")
@@ -134,6 +136,7 @@ def test_secrets_are_random_and_the_example_has_none(haop: Haop, folder: Path) -
     assert not [value for value in passwords if value and value in text]
 
 
+@pytest.mark.quick
 def test_haop_toml_loads_as_it_was_asked_for(haop: Haop, folder: Path) -> None:
     first = support.free_ports(3)
     oldest = support.available()[0]
@@ -153,6 +156,7 @@ def uncommented(text: str) -> str:
     return re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", text, flags=re.MULTILINE)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(("runtime", "left_out"), [("local", None), ("compose", "image"), ("compose", "build")])
 def test_haop_toml_names_every_key_and_all_of_them_load(
     haop: Haop, folder: Path, runtime: str, left_out: str | None
@@ -172,6 +176,7 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
     assert ("web" in spec.sidecars) == (runtime == "compose")
 
 
+@pytest.mark.quick
 def test_the_defaults_that_haop_toml_tells_are_the_defaults(haop: Haop, folder: Path) -> None:
     made(haop, "defaults", runtime="compose")
     text = (folder / "defaults" / "haop.toml").read_text()
@@ -204,6 +209,7 @@ def test_where_an_engine_answers_init_chooses_compose_and_says_why(haop: Haop, f
     assert haop("-C", "chosen", "render", "--check").code == 0
 
 
+@pytest.mark.quick
 @pytest.mark.usefixtures("no_engine")
 def test_where_no_engine_answers_init_chooses_processes_and_says_why(haop: Haop, folder: Path) -> None:
     done = haop("init", "no-engine")
@@ -232,6 +238,7 @@ def test_the_option_decides(
     assert load(folder / name).spec.runtime == runtime
 
 
+@pytest.mark.quick
 def test_a_password_of_redis_is_made_where_there_is_a_redis(haop: Haop, folder: Path) -> None:
     made(haop, "with-redis", runtime="compose")
     made(haop, "without-redis", runtime="local")
@@ -244,6 +251,7 @@ def test_a_password_of_redis_is_made_where_there_is_a_redis(haop: Haop, folder: 
     assert all(value and len(value) >= 24 for value in passwords)
 
 
+@pytest.mark.quick
 def test_init_twice_says_so_and_changes_nothing(haop: Haop, folder: Path) -> None:
     made(haop, "twice")
     before = {path: path.read_bytes() for path in (folder / "twice").rglob("*") if path.is_file()}
@@ -256,6 +264,7 @@ def test_init_twice_says_so_and_changes_nothing(haop: Haop, folder: Path) -> Non
 # --- render
 
 
+@pytest.mark.quick
 def test_render_check_exits_3_with_a_diff_when_stale(haop: Haop, folder: Path) -> None:
     made(haop, "stale")
     fresh = haop("-C", "stale", "render", "--check")
@@ -297,6 +306,7 @@ def commands() -> Iterator[tuple[str, ...]]:
     yield from walk(typer.main.get_command(app), ())
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("command", list(commands()), ids=lambda words: " ".join(words) or "haop")
 def test_help_of_every_command_has_examples(haop: Haop, command: tuple[str, ...]) -> None:
     done = haop(*command, "--help")
@@ -308,6 +318,7 @@ def test_help_of_every_command_has_examples(haop: Haop, command: tuple[str, ...]
     assert haop(*command, "-h").out == done.out
 
 
+@pytest.mark.quick
 def test_wherever_a_node_is_named_the_shell_completes_it() -> None:
     def at(path: tuple[str, ...]) -> Any:
         command: Any = typer.main.get_command(app)
@@ -325,6 +336,7 @@ def test_wherever_a_node_is_named_the_shell_completes_it() -> None:
     assert all(found.values()), found
 
 
+@pytest.mark.quick
 def test_help_tells_the_exit_codes(haop: Haop) -> None:
     told = haop("--help").out
     codes = (
@@ -340,10 +352,12 @@ def test_help_tells_the_exit_codes(haop: Haop) -> None:
         assert line in told
 
 
+@pytest.mark.quick
 def test_version(haop: Haop) -> None:
     assert haop("--version").out == f"haop {package.__version__}\n"
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("option", ["--version", "--help"])
 def test_nothing_heavy_is_imported_before_it_is_needed(folder: Path, option: str) -> None:
     program = (
@@ -382,6 +396,7 @@ def test_up_ends_with_what_dsn_prints(haop: Haop, shop: Cluster) -> None:
     assert haop("-C", "shop", "up").out.splitlines()[-1].strip() == haop("-C", "shop", "dsn").out.strip()
 
 
+@pytest.mark.quick
 def test_quiet_asks_nothing_blindly_and_still_reminds(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import dotenv
+import pytest
 
 from haop.operations.cluster import Cluster
 from haop.project import load
@@ -187,6 +188,7 @@ def assert_a_bug_tells_nothing(cluster: Cluster, secrets: dict[str, str]) -> Non
     assert leaks(done.stdout + done.stderr, secrets) == []
 
 
+@pytest.mark.quick
 def test_the_search_finds_what_it_looks_for() -> None:
     found: Callable[[str], list[str]] = lambda text: leaks(text, {"KEY": "a@b/c d"})  # noqa: E731 - short for six lines
     for text in ("x a@b/c d y", "postgresql://shop:a%40b%2Fc%20d@db1", "a%40b/c%20d"):

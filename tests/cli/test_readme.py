@@ -12,6 +12,8 @@ from haop.project import load
 from tests import support
 from tests.conftest import REQUIRED
 
+pytestmark = pytest.mark.usefixtures("default_ports")
+
 README = Path(__file__).parents[2] / "README.md"
 
 
@@ -59,6 +61,7 @@ def containers_of(stack: str) -> str:
     return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=60).stdout
 
 
+@pytest.mark.quick
 def test_every_command_and_exit_code_is_in_the_readme() -> None:
     text = README.read_text()
     for word in ("init", "render", "up", "down", "status", "drill failover", "drill list", "drill heal", "failover",

@@ -9,6 +9,8 @@ from rich.console import Console
 from haop.cli.steps import Steps
 from haop.waiting import wait_until
 
+pytestmark = pytest.mark.quick
+
 TITLE = "rebuild db2: stop it, clone the primary, start streaming"
 
 

@@ -7,6 +7,8 @@ import select
 import subprocess
 import sys
 
+import pytest
+
 from haop.operations.cluster import Cluster
 from haop.waiting import wait_until
 from tests import support
@@ -69,6 +71,7 @@ def test_the_screen_shows_the_last_minute_and_a_log(runtime: str) -> None:
             terminal.process.wait()
 
 
+@pytest.mark.quick
 def test_it_needs_a_terminal(haop: Haop) -> None:
     assert haop("init", "shop", "--runtime", "local").code == 0
     done = haop("-C", "shop", "status", "--watch")

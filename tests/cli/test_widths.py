@@ -19,6 +19,8 @@ from haop.operations.status import Assessment
 from tests.drills.test_past import LOSSY, SEEN, report
 from tests.observed import haop_toml, primary, slot, standby, unreachable
 
+pytestmark = pytest.mark.quick
+
 WIDTHS = (160, 80, 60)
 NOW = datetime(2026, 1, 31, 9, 15, tzinfo=UTC)
 

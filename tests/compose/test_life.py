@@ -27,7 +27,7 @@ from haop.project import load
 from haop.waiting import wait_until
 from tests import endless_up, support
 from tests.compose import stacks
-from tests.conftest import ALL_COMBINATIONS, Haop
+from tests.conftest import SOAK, Haop
 
 ROWS = [(42,)]
 
@@ -113,7 +113,7 @@ def test_three_nodes_after_a_failover_survive_a_power_cut_in_any_order(folder: P
         (other,) = {"db2", "db3"} - {primary}
         stacks.streaming(cluster, primary, other)
         every_order = list(permutations(stacks.nodes(cluster)))
-        for order in random.sample(every_order, 3 if ALL_COMBINATIONS else 1):
+        for order in random.sample(every_order, 3 if SOAK else 1):
             print("order, db1 fenced:", *order)
             cut_power(cluster)
             with only_primary_ever(cluster, primary):
@@ -122,7 +122,7 @@ def test_three_nodes_after_a_failover_survive_a_power_cut_in_any_order(folder: P
                 stacks.has_ended(cluster, "db1")
             rows_are_kept(cluster)
         assert haop("-C", "shop", "rejoin", "db1", "--yes").code == 0
-        for order in every_order if ALL_COMBINATIONS else random.sample(every_order, 1):
+        for order in every_order if SOAK else random.sample(every_order, 1):
             print("order:", *order)
             cut_power(cluster)
             with only_primary_ever(cluster, primary):

@@ -28,6 +28,7 @@ def manage(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]"
     )  # fmt: skip
 
 
+@pytest.mark.quick
 def test_with_sqlite_the_kit_does_nothing_and_says_so_once(folder: Path) -> None:
     url = f"sqlite:///{folder}/db.sqlite3"
     checked = manage("check", DATABASE_URL=url)
@@ -44,6 +45,7 @@ def test_with_sqlite_the_kit_does_nothing_and_says_so_once(folder: Path) -> None
         assert "haop_written" not in browser.cookies
 
 
+@pytest.mark.quick
 def test_an_image_is_built_without_a_database(folder: Path) -> None:
     settings = {"STATIC_ROOT": str(folder / "static"), "STATIC_URL": "/static/",
                 "INSTALLED_APPS": ["django.contrib.staticfiles", "haop.django", "tests.django.trial"]}  # fmt: skip
@@ -57,6 +59,7 @@ def test_an_image_is_built_without_a_database(folder: Path) -> None:
     assert "ImproperlyConfigured" not in made.stderr, "Django goes on with a warning"
 
 
+@pytest.mark.quick
 def test_a_backend_that_is_made_from_the_kits_is_accepted() -> None:
     url = "postgresql://shop@db1,db2/shop?sslmode=verify-full"
     told = {"ENGINE": "tests.django.trial.backend"}

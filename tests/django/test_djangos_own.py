@@ -13,7 +13,6 @@ import pytest
 
 from haop.operations.cluster import Cluster
 from tests import support
-from tests.conftest import ALL_COMBINATIONS
 from tests.django.serving import REPOSITORY, urls
 
 KIT, DJANGO = "haop.django.postgresql", "django.db.backends.postgresql"
@@ -62,7 +61,7 @@ def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("engine", [KIT, DJANGO] if ALL_COMBINATIONS else [KIT])
+@pytest.mark.parametrize("engine", [KIT, DJANGO])
 @pytest.mark.seldom
 def test_they_pass_as_with_djangos_own_backend(plain: Cluster, source: Path, engine: str) -> None:
     support.sql(

@@ -15,6 +15,8 @@ from haop.django import databases
 from haop.operations.initialise import Wishes, initialise
 from tests.django.serving import REPOSITORY
 
+pytestmark = pytest.mark.quick
+
 URL = "postgresql://shop:s%40cret@db1:5432,db2:5433/shop?sslmode=verify-full&sslrootcert=/ca.crt"
 READ_URL = "postgresql://shop:s%40cret@db3:5432/shop?target_session_attrs=prefer-standby"
 

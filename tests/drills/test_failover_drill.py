@@ -49,6 +49,67 @@ def shared(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def begun(shared: Cluster) -> datetime:
+    return datetime.now(UTC)
+
+
+@pytest.fixture(scope="module")
+def report(shared: Cluster, begun: datetime) -> Report:
+    """One failover for the next three tests, which change nothing that the others look at."""
+    return drill(shared)
+
+
+def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluster, report: Report) -> None:
+    primary = support.primary_of(shared)
+    assert support.sql(shared, primary, "SHOW synchronous_standby_names") == [
+        (f'ANY 1 ("{support.standby_of(shared)}")',)
+    ]
+    support.sql(shared, primary, "CREATE TABLE IF NOT EXISTS not_hanging (id int)")
+
+
+def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(
+    shared: Cluster, report: Report, begun: datetime
+) -> None:
+    names = [node.name for node in shared.project.spec.nodes]
+    told = [line for line in shared.runtime.logs(names, since=begun) if line.level in {"error", "fatal", "panic"}]
+    assert not [line for line in told if "haop_drill" in line.message], "no refused INSERT"
+    assert len(told) < 150, "clients that retry are told by each server; not hundreds of times"
+
+
+def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report: Report) -> None:
+    schemas = support.sql(shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'",
+                          database="shop")  # fmt: skip
+    assert schemas == []
+    stored = json.loads((shared.project.state / "drills" / f"{report.id}.json").read_text())
+    validated(stored)
+    assert stored["verdict"] == "passed"
+    ledger = ledger_file.load(shared.project.state / "drills" / f"{report.id}.ledger.gz")
+    assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, "it can be judged again"
+    # The chart has those who follow the primary, until they were told to stop; each may have had one more answer.
+    assert 0 <= ledger.acknowledged() - sum(stored["acknowledged_per_bucket"]) <= len(ledger.writers)
+    assert intent.read(shared.project) is None
+
+
+@only_local
+def test_a_partition_is_refused_where_there_is_no_network_and_nothing_is_changed(shared: Cluster) -> None:
+    before, events = status.observe(shared).status, list(shared.project.events())
+    reports = {*shared.project.state.glob("drills/*")}
+    with pytest.raises(Refused, match="the local runtime cannot cut the network of a node"):
+        drill(shared, "partition")
+    after = status.observe(shared)
+    assert after.health is Health.HEALTHY
+    assert {node.name: node.server.started_at for node in after.status.reachable} == {
+        node.name: node.server.started_at for node in before.reachable
+    }
+    assert after.status.primary
+    assert before.primary
+    assert after.status.primary.server.timeline == before.primary.server.timeline
+    assert list(shared.project.events()) == events
+    assert intent.read(shared.project) is None
+    assert {*shared.project.state.glob("drills/*")} == reports
+
+
 # On containers the oldest version is killed only: versions differ in their servers, and local shows those.
 @pytest.mark.parametrize(
     ("runtime", "fault", "major"),
@@ -72,23 +133,6 @@ def test_each_fault_loses_nothing_and_redundancy_comes_back(folder: Path, runtim
         assert support.streaming(cluster).last_decision("db1").startswith(ways)
 
 
-def test_a_partition_is_refused_where_there_is_no_network_and_nothing_is_changed(folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
-        before, events = status.observe(cluster).status, list(cluster.project.events())
-        with pytest.raises(Refused, match="the local runtime cannot cut the network of a node"):
-            drill(cluster, "partition")
-        after = status.observe(cluster)
-        assert after.health is Health.HEALTHY
-        assert {node.name: node.server.started_at for node in after.status.reachable} == {
-            node.name: node.server.started_at for node in before.reachable
-        }
-        assert after.status.primary
-        assert after.status.primary.server.timeline == 1
-        assert list(cluster.project.events()) == events
-        assert intent.read(cluster.project) is None
-        assert not (cluster.project.state / "drills").exists()
-
-
 @pytest.mark.every_engine
 @pytest.mark.repeated(10)
 def test_back_and_forth_by_following_and_by_rewind(shared: Cluster, repetition: int) -> None:
@@ -98,15 +142,6 @@ def test_back_and_forth_by_following_and_by_rewind(shared: Cluster, repetition: 
     assert report.verdict.word is Word.PASSED, report.verdict.reasons
     assert support.primary_of(shared) != before
     support.await_health(shared)
-
-
-def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluster) -> None:
-    drill(shared)
-    primary = support.primary_of(shared)
-    assert support.sql(shared, primary, "SHOW synchronous_standby_names") == [
-        (f'ANY 1 ("{support.standby_of(shared)}")',)
-    ]
-    support.sql(shared, primary, "CREATE TABLE IF NOT EXISTS not_hanging (id int)")
 
 
 @pytest.mark.every_engine
@@ -222,15 +257,6 @@ def indeterminate(ledger: Ledger) -> list[int]:
     return [write.id for log in logs for write in log if write.outcome is Outcome.INDETERMINATE and write.node]
 
 
-def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(shared: Cluster) -> None:
-    before = datetime.now(UTC)
-    drill(shared)
-    names = [node.name for node in shared.project.spec.nodes]
-    told = [line for line in shared.runtime.logs(names, since=before) if line.level in {"error", "fatal", "panic"}]
-    assert not [line for line in told if "haop_drill" in line.message], "no refused INSERT"
-    assert len(told) < 150, "clients that retry are told by each server; not hundreds of times"
-
-
 def test_a_drill_is_not_run_on_a_cluster_that_is_not_steady(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cluster.runtime.stop("db2")
@@ -238,21 +264,6 @@ def test_a_drill_is_not_run_on_a_cluster_that_is_not_steady(folder: Path, runtim
             drill(cluster)
         assert support.primary_of(cluster) == "db1"
         assert not (cluster.project.state / "drills").exists()
-
-
-def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster) -> None:
-    report = drill(shared)
-    schemas = support.sql(shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'",
-                          database="shop")  # fmt: skip
-    assert schemas == []
-    stored = json.loads((shared.project.state / "drills" / f"{report.id}.json").read_text())
-    validated(stored)
-    assert stored["verdict"] == "passed"
-    ledger = ledger_file.load(shared.project.state / "drills" / f"{report.id}.ledger.gz")
-    assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, "it can be judged again"
-    # The chart has those who follow the primary, until they were told to stop; each may have had one more answer.
-    assert 0 <= ledger.acknowledged() - sum(stored["acknowledged_per_bucket"]) <= len(ledger.writers)
-    assert intent.read(shared.project) is None
 
 
 def test_drills_run_on_the_oldest_version_through_tls(folder: Path) -> None:

@@ -126,12 +126,14 @@ def test_a_page_fits_on_paper(browser: Any, tmp_path: Path, name: str, most: int
     assert len(re.findall(rb"/Type /Page\b", printed)) <= most
 
 
+@pytest.mark.quick
 def test_an_auditor_finds_what_was_aimed_at_and_reached() -> None:
     text = re.sub(r"<[^>]+>", " ", PAGES["passed"]())
     assert re.search(r"Recovery time \(RTO\)\s+0\.30 s; target 5 s", text)
     assert re.search(r"Data loss \(RPO\)\s+0 of [\d,]+ acknowledged writes; target 0", text)
 
 
+@pytest.mark.quick
 def test_no_text_breaks_the_terminal() -> None:
     made, suite = hostile()[0], several(hostile()[0], seen()[0])
     for results in (made, suite, suite.series[0]):
@@ -142,6 +144,7 @@ def test_no_text_breaks_the_terminal() -> None:
         assert len(printed.get()) < 20_000
 
 
+@pytest.mark.quick
 def test_no_text_makes_a_file_huge_or_breaks_it() -> None:
     sizes = {name: len(page().encode()) for name, page in PAGES.items()}
     assert max(sizes.values()) < 300 * 2**10, sizes

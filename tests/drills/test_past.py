@@ -27,6 +27,8 @@ from tests import support
 from tests.conftest import Haop
 from tests.schemas import validated
 
+pytestmark = pytest.mark.quick
+
 MEASURED = Measurement(
     write_recovery_seconds=0.25, longest_write_gap_seconds=0.3, read_recovery_seconds=0.0, redundancy_seconds=2.5,
     acknowledged_before_fault=400, acknowledged_writes=1200, indeterminate_writes=2, refused_writes=7, lost=(),

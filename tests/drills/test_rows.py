@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from haop.drills import elle
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import measure
@@ -12,6 +14,8 @@ from haop.drills.workload import Workload
 from haop.postgres import drilling
 from haop.waiting import wait_until
 from tests import support
+
+pytestmark = pytest.mark.quick
 
 # What a server leaves that forgets, repeats, mixes up or invents writes. Entries of lists are pairs: id and proof.
 TAMPERED = """

@@ -60,11 +60,13 @@ def test_it_has_what_it_says_and_a_server_that_it_starts_has_not(haop: Haop, sho
     assert priority_of(postmaster(shop, old).pid) == priority_of(os.getpid())
 
 
+@pytest.mark.quick
 def test_a_user_without_rights_gets_what_everybody_may_have() -> None:
     done = subprocess.run((sys.executable, "-c", WITHOUT_RIGHTS), capture_output=True, text=True, check=False)
     assert done.stdout == "CPU nice 19, I/O best-effort 0, memory not locked True\n", done.stderr
 
 
+@pytest.mark.quick
 def test_lateness_is_known_while_it_lasts_and_until_the_next_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(priority, "monotonic", iter((0.0, 2.5, 3.5, 3.6, 4.0, 4.1)).__next__)
     lateness = priority.Lateness()

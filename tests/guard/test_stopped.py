@@ -4,6 +4,7 @@ import sys
 import time
 
 import psutil
+import pytest
 
 from haop.operations.cluster import Cluster
 from haop.project import load
@@ -27,6 +28,7 @@ def test_it_is_replaced_after_stopped_after_and_not_for_its_silence(runtime: str
             assert "all its processes are stopped" in await_event(shop, "guard failover")
 
 
+@pytest.mark.quick
 def test_a_child_that_has_ended_counts_as_stopped() -> None:
     """A postmaster that is stopped does not collect a session that has just ended."""
     with psutil.Popen((sys.executable, "-c", "import os, time; os.fork() and time.sleep(600)")) as parent:

@@ -179,6 +179,7 @@ while not until.is_set():
 """
 
 
+@pytest.mark.quick
 def test_what_waits_for_news_ends_though_it_was_stopped_for_longer_than_it_waits() -> None:
     """As a guard that hangs, or a machine that slept, and then is told to end."""
     with subprocess.Popen((sys.executable, "-c", WAITS), stdout=subprocess.PIPE) as child:
@@ -241,6 +242,7 @@ def codes(cluster: Cluster) -> set[str]:
     return {found.code for found in status.observe(cluster).findings if found.code.startswith("guard")}
 
 
+@pytest.mark.quick
 def test_a_problem_that_is_not_reported_again_is_forgotten() -> None:
     problems = Problems()
     assert problems.report("db1", "it is gone", lasts=0.2)

@@ -67,6 +67,7 @@ def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(fold
             wait_until(lambda: receiver.beats, deadline=120, waiting_for="a heartbeat")
 
 
+@pytest.mark.quick
 def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
     program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", Mood.BAD)
     assert sending.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
@@ -76,6 +77,7 @@ def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
     assert program.with_suffix(".told").read_text() == "shop: a title|a $(text)\n"
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("url", ["https://example.com/services/SECRET", "slack://a/b/SECRET!", "SECRET"])
 def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     log = io.StringIO()
@@ -85,6 +87,7 @@ def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPat
     assert "SECRET" not in name + log.getvalue()
 
 
+@pytest.mark.quick
 def test_what_is_worth_a_message() -> None:
     assert of_act("shop", "up", "done", None, None) is None
     told = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
@@ -96,6 +99,7 @@ def test_what_is_worth_a_message() -> None:
     )
 
 
+@pytest.mark.quick
 def test_a_problem_is_told_when_it_begins_and_when_it_ends() -> None:
     bad = Finding(code="backup-failed", severity=Severity.ERROR, node="backup", message="no space", hint="haop backup")
     small = Finding(code="drill-overdue", severity=Severity.INFO, message="a drill is overdue")

@@ -176,6 +176,7 @@ def test_more_connections_make_a_larger_pool_and_cost_no_client_an_error(runtime
     assert not [error for client in at_work for error in client.errors]
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("seconds", ["0s", "31s", "soon"])
 def test_a_pause_has_a_limit(seconds: str) -> None:
     with pytest.raises(SpecError, match="pause_timeout"):

@@ -245,6 +245,7 @@ def git(root: Path, *arguments: str) -> None:
     subprocess.run(("git", "-C", str(root), *arguments), check=True, capture_output=True, env=environment)
 
 
+@pytest.mark.quick
 def test_secrets_that_git_would_take_along_are_found_and_ignored_by_fix(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     root = cluster.project.root
@@ -279,6 +280,7 @@ def test_each_secret_below_haop_that_others_reach_is_named_and_closed(folder: Pa
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
 
 
+@pytest.mark.quick
 def test_a_project_that_is_broken_is_examined_all_the_same(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     root, config = cluster.project.root, (cluster.project.root / "haop.toml").read_text()
@@ -311,6 +313,7 @@ def re_postgres(config: str) -> str:
     return "\n".join(f"postgres = {missing}" if line.startswith("postgres =") else line for line in config.splitlines())
 
 
+@pytest.mark.quick
 def test_no_engine_is_a_finding_and_no_abort(folder: Path, haop: Haop, no_engine: None) -> None:
     done = haop("init", "shop", "--runtime", "compose", "--postgres", "18", "--first-port", str(support.free_ports(3)))
     assert done.code == 0, done.err

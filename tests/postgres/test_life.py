@@ -25,6 +25,7 @@ from haop.postgres.connection import connected
 from haop.runtimes.local import LocalRuntime
 from haop.waiting import wait_until
 from tests import endless_up, support
+from tests.conftest import only_local
 from tests.support import Quiet
 
 
@@ -188,11 +189,13 @@ def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch:
         support.end(cluster)
 
 
+@only_local
 def test_the_log_of_a_node_that_starts_meanwhile_is_not_waited_for(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    shared: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It is complete only when the node has ended. The first look is faked: no real start can be timed so exactly."""
-    with support.running(support.make_project(folder / "shop")) as cluster, monkeypatch.context() as patch:
+    cluster = shared
+    with monkeypatch.context() as patch:
         assert isinstance(cluster.runtime, LocalRuntime)
         looks = chain([None], repeat(cluster.runtime.data.process("db2")))
         patch.setattr(type(cluster.runtime.data), "process", lambda *_: next(looks))

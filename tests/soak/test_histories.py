@@ -1,6 +1,6 @@
 """Random histories: nothing acknowledged is lost untold, nobody else writes after a promotion, and all end well.
 
-`make test` runs a few short ones, of what it is told to survive. `make soak` runs all kinds, goes on where its results
+`make matrix` runs a few short ones. `make soak` runs all kinds, goes on where its results
 file ends, and appends a line for each. `HAOP_SOAK_HISTORY=17:0,2` repeats the history of seed 17 with these two of its
 events alone.
 """
@@ -18,11 +18,10 @@ from tests.soak.histories import History, Kind, drawn, named
 
 RESULTS = Path(os.environ.get("HAOP_SOAK_RESULTS", "soak.jsonl"))
 _PIECE = 50
-_SAME = (4, 5)  # of `make test`, one on each runtime; new ones are searched by `make soak`
+_SAME = (4, 5)  # of `make matrix`, one on each runtime; new ones are searched by `make soak`
 _ALL = bool(os.environ.get("HAOP_SOAK"))
-# What the histories of `make test` are made of, each event on a cluster that is whole again: a failure there is news.
-# That is less than haop promises. Not yet held, and so left to `make soak`: a fault during a rewind, damaged WAL, a
-# server started by hand, a guard that is killed.
+# What the short histories are made of, each event on a cluster that is whole again. `make soak` adds faults that
+# overlap, damaged WAL, a server started by hand and a guard that is killed.
 _SETTLED = (Kind.KILL, Kind.STOP, Kind.FREEZE, Kind.THAW, Kind.UP, Kind.SWITCHOVER, Kind.RESTART, Kind.FAILOVER)
 
 

@@ -133,6 +133,7 @@ def killed(request: pytest.FixtureRequest) -> Iterator[tuple[Server, list[Lsn]]]
         yield server, positions
 
 
+@pytest.mark.quick
 def test_the_checksum_is_castagnolis() -> None:
     assert crc32c(b"123456789") == 0xE3069283
     assert crc32c(b"") == 0
@@ -346,6 +347,7 @@ def test_what_is_gone_is_told(killed: tuple[Server, list[Lsn]]) -> None:
         Wal(reader(server.data / "pg_wal"), server.layout()).end(Lsn(positions[-1].position + 40 * SEGMENT))
 
 
+@pytest.mark.quick
 def test_the_names_of_segments_follow_the_timelines() -> None:
     from haop.model.server import Fork
 

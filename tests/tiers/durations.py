@@ -1,0 +1,61 @@
+"""How long the tests on servers take on two cores. The slice is cut by these figures.
+
+After `make matrix`: python -m tests.tiers.durations matrix.jsonl
+"""
+
+import json
+import statistics
+import sys
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.tiers import journal
+from tests.tiers.groups import group
+
+FILE = Path(__file__).with_name("durations.json")
+_UNKNOWN_SECONDS = 20
+_SHARED = "(shared fixtures)"
+
+
+@dataclass(frozen=True)
+class Durations:
+    groups: dict  # for each group, the seconds of each case, and of what its cases share
+
+    def of_case(self, case):
+        """A case that was never measured counts as much as is usual in its group."""
+        known = {name: seconds for name, seconds in self.groups.get(group(case), {}).items() if name != _SHARED}
+        return known.get(_name(case)) or (statistics.median(known.values()) if known else _UNKNOWN_SECONDS)
+
+    def of_fixtures(self, case):
+        """What the first case of a group costs beyond itself."""
+        return self.groups.get(group(case), {}).get(_SHARED, 0)
+
+
+def load():
+    return Durations(json.loads(FILE.read_text()))
+
+
+def measured(entries):
+    """The longest set-up and the longest teardown of a group are taken for those of its shared fixtures."""
+    members = defaultdict(dict)
+    for entry in entries:
+        if entry["outcome"] == "passed":
+            members[group(entry["case"])][_name(entry["case"])] = entry["seconds"]
+    return {name: _of_group(cases) for name, cases in members.items()}
+
+
+def _of_group(cases):
+    around = [[seconds[phase] for seconds in cases.values()] for phase in ("setup", "teardown")]
+    usual = sum(map(statistics.median_low, around))
+    own = {name: max(1, round(seconds["call"] + usual)) for name, seconds in cases.items()}
+    return {_SHARED: round(sum(map(max, around)) - usual), **own}
+
+
+def _name(case):
+    return case.partition("::")[2]
+
+
+if __name__ == "__main__":
+    new = measured(entry for entry in journal.entries(Path(sys.argv[1])) if not entry["quick"])
+    FILE.write_text(json.dumps(load().groups | new, indent=0, sort_keys=True) + "\n")
