@@ -16,6 +16,7 @@ from haop.model.endpoint import Endpoint
 from haop.model.service import Kind, Service
 from haop.model.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.shipped import shipped
+from haop.sidecars.backup import Archive
 from haop.sidecars.registry import KINDS
 
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
@@ -38,6 +39,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
     """
     beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
+    archive = spec.sidecars.get(Archive.name)
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
@@ -48,6 +50,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "host": "hostssl" if spec.require_tls else "host",
         "parameters": spec.parameters,
         "summarises": "backup" in spec.sidecars and spec.postgres >= 17,
+        "ambiguous_keep": isinstance(archive, Archive) and archive.ambiguous_keep,
         "container": spec.in_containers,
         "linux": spec.in_containers or sys.platform == "linux",
         "image": node_image(spec),

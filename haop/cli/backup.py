@@ -164,13 +164,18 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     Examples:
       haop backup prune --yes
     """
-    from haop.cli.console import OUT
+    from haop.cli.console import OUT, warn
     from haop.operations import backup
 
     def ask(doomed: "Sequence[str]") -> None:
         confirm(f"Remove the backups {', '.join(doomed)}?", assume=yes)
 
-    removed = backup.prune(backup.Store.of(open_cluster(ctx)), ask)
+    cluster = open_cluster(ctx)
+    store = backup.Store.of(cluster)
+    if found := backup.keep_findings(cluster.project.spec):
+        warn(found[0].message, found[0].hint)
+        return
+    removed = backup.prune(store, ask)
     OUT.print(f"removed {', '.join(removed)}" if removed else "all backups are needed", soft_wrap=True)
 
 

@@ -50,6 +50,11 @@ def start_following() -> None:
         threading.Thread(target=lambda: poll.poll() and os._exit(0), daemon=True, name="reader").start()
 
 
+def warn(message: str, hint: str | None) -> None:
+    """Write a warning to standard error, also with --quiet: the command has left something undone."""
+    sys.stderr.write(escape_controls(f"warning: {message}\n" + (f"hint:    {hint}\n" if hint else "")))
+
+
 def print_json(document: Any) -> None:
     """Write one JSON document to standard output."""
     sys.stdout.write(json.dumps(document, indent=2, default=str) + "\n")

@@ -87,9 +87,14 @@ def remove(
 def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
     from datetime import UTC, datetime, timedelta
 
+    from haop.cli.console import warn
     from haop.errors import Refused
-    from haop.model.table import parse_duration
+    from haop.model.table import minutes_or_months, parse_duration
 
+    if count := minutes_or_months(text):
+        hint = f"write {count}min for minutes or {count}mo for months"
+        warn(f"--older {text} can mean {count} minutes or {count} months: nothing is deleted", hint)
+        return ()
     try:
         before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
     except (ValueError, OverflowError) as error:

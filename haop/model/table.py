@@ -5,10 +5,11 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|min|m|h|d)")
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|min|mo|m|h|d)")
 _SIZE = re.compile(r"(\d{1,9})(kB|MB|GB)")
 _SIZES = {"kB": 2**10, "MB": 2**20, "GB": 2**30}
-_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+# A month is a long one, so that what is kept for some months never goes early.
+_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "mo": 31 * 86400.0}
 
 
 class SpecError(ValueError):
@@ -21,7 +22,7 @@ class SpecError(ValueError):
 
 
 def parse_duration(text: str) -> float:
-    """Parse a duration such as `500ms`, `5s`, `10min`, `2h` or `30d` to seconds.
+    """Parse a duration such as `500ms`, `5s`, `10min`, `2h`, `30d` or `6mo` to seconds.
 
     Raises:
         ValueError: the text is not a duration.
@@ -32,6 +33,17 @@ def parse_duration(text: str) -> float:
     if not (match := _DURATION.fullmatch(text)):
         raise ValueError(f"expected a duration such as 500ms, 5s, 10min, 2h or 30d, not {text!r}")
     return float(match[1]) * _UNITS[match[2]]
+
+
+def minutes_or_months(text: str) -> str | None:
+    """The number of a duration with the unit `m`; None for any other text.
+
+    That unit is minutes, but for the age at which data is deleted, many mean months by it.
+
+    >>> minutes_or_months("6m"), minutes_or_months("6min"), minutes_or_months("6mo")
+    ('6', None, None)
+    """
+    return match[1] if (match := _DURATION.fullmatch(text)) and match[2] == "m" else None
 
 
 def parse_size(text: str) -> int:

@@ -12,7 +12,9 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import backups
 from haop.model.backups import Backup, Choice, Repository
 from haop.model.confirming import ARCHIVE
+from haop.model.finding import Finding, Severity
 from haop.model.service import Service, State
+from haop.model.spec import ClusterSpec
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
@@ -114,6 +116,20 @@ def verify(store: Store, ids: Sequence[str], progress: Progress) -> Sequence[str
             except HaopError as error:
                 problems.append(f"{title}: {error.message}")
     return problems
+
+
+def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
+    """A warning if nothing is pruned because `keep` has the unit `m`."""
+    archive = spec.sidecars.get(Archive.name)
+    if not isinstance(archive, Archive) or not (count := archive.ambiguous_keep):
+        return ()
+    return (
+        Finding(
+            code="backup-keep-ambiguous", severity=Severity.WARNING,
+            message=f'backup.keep = "{count}m" can mean {count} minutes or {count} months: no backup is pruned',
+            hint=f'write "{count}min" for minutes or "{count}mo" for months in haop.toml, then: haop up --yes',
+        ),
+    )  # fmt: skip
 
 
 def prune(store: Store, confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:

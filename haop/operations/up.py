@@ -80,7 +80,8 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
         if not any(finding.code == converge.NEEDED for finding in assessment.findings):
             programs.remember(cluster.project)  # else the next `haop up` reports the changed programs again
         # These leave the health, and with it the exit code, as it is.
-        warnings = (*orphans.findings(() if prune else left), *pooler.findings(cluster))
+        warnings = orphans.findings(() if prune else left)
+        warnings += (*pooler.findings(cluster), *backup.keep_findings(cluster.project.spec))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
@@ -131,7 +132,7 @@ def watch(cluster: Cluster, progress: Progress) -> None:
     if guard_hold.down_since(project):
         guard_hold.resume(project)
     guard = guarding.running_guard(project)
-    is_working = guard is not None and guarding.stalled(project, guard) is None
+    is_working = guard is not None and guarding.works(project, guard)
     if cluster.guarded == is_working and guarding.is_current(project, guard):
         return
     with progress.step("start the guard" if cluster.guarded else "stop the guard"):

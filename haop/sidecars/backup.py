@@ -9,7 +9,7 @@ from haop.model import passfile
 from haop.model.confirming import ARCHIVE
 from haop.model.service import Service, Volume
 from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import SpecError, Table
+from haop.model.table import SpecError, Table, minutes_or_months
 
 _FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
@@ -34,7 +34,8 @@ class Archive(Sidecar):
     host: str | None = None  # with that folder
     times: tuple[str, ...] = ("03:00",)  # of the day, UTC
     full_seconds: float = 7 * _DAY
-    keep_seconds: float = 30 * _DAY
+    keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
+    ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
     minimum: int = 2
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
@@ -46,12 +47,15 @@ class Archive(Sidecar):
         """The archive, if `haop.toml` has the table."""
         if not given:
             return None
+        ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
+        keep_seconds = table.duration("keep", 30 * _DAY)
         made = cls(
             repository=table.shaped("repository", _FOLDER, "the absolute path of a folder") or "",
             host=table.shaped("host", _HOST, "the name of a host"),
             times=table.texts("times") if "times" in table.values else ("03:00",),
             full_seconds=table.duration("full_every", 7 * _DAY),
-            keep_seconds=table.duration("keep", 30 * _DAY),
+            keep_seconds=None if ambiguous_keep else keep_seconds,
+            ambiguous_keep=ambiguous_keep,
             minimum=table.whole("minimum", at_least=1, default=2),
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
@@ -87,7 +91,8 @@ class Archive(Sidecar):
                 "HAOP_HOSTS": " ".join(place.host for place in around.places),
                 "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
                 "HAOP_TIMES": " ".join(self.times), "HAOP_FULL": f"{self.full_seconds:.0f}",
-                "HAOP_KEEP": f"{self.keep_seconds:.0f}", "HAOP_MINIMUM": str(self.minimum),
+                "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
+                "HAOP_MINIMUM": str(self.minimum),
                 "HAOP_TRY": f"{self.try_seconds:.0f}", "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},

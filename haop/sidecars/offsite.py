@@ -67,7 +67,8 @@ class Offsite(Sidecar):
             environment={
                 "HAOP_REPOSITORY": archive.repository, "HAOP_SECRETS": "/run/secrets", "HAOP_STORE": self.store,
                 "HAOP_ENDPOINT": self.endpoint, "HAOP_REGION": self.region, "HAOP_LIMIT": self.limit,
-                "HAOP_KEEP": f"{archive.keep_seconds / 2:.0f}",  # what the schedule removes is older
+                # What the schedule removes is older.
+                "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
             volume=Volume(target=archive.repository, source=archive.repository), capabilities=_CAPABILITIES,

@@ -29,6 +29,7 @@ from haop.model.spec import Durability, NodeSpec
 from haop.operations.status import Assessment
 from haop.postgres.answers import reason
 from haop.project import Project, Secrets
+from haop.sidecars.backup import Archive
 from haop.sidecars.redis import Redis
 from haop.sidecars.web import Passwords, Web
 from tests.observed import cluster, finding_codes, haop_toml, primary, slot, standby, unreachable
@@ -325,6 +326,8 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
     ("pooler-old", lambda facts: replace(facts, pooler="1.18.0-1"), W, None, "PgBouncer 1.18.0-1 lacks"),
+    ("backup-keep-ambiguous", spec(sidecars={"backup": Archive(repository="/b", ambiguous_keep="6")}), W, None,
+     "6 minutes or 6 months"),
     ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
     ("certificate-ends", ending("db1", 30), W, None, "of db1 ends on"),
     ("certificate-ends", ending("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
@@ -408,7 +411,7 @@ def test_what_could_not_be_looked_at_is_never_passed() -> None:
     passed = {diagnosis.code for diagnosis in examination.ended(Outcome.PASSED)}
     # Of haop.toml, .env's mode and this machine alone.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
-    alone |= {"salvage-large", "folder-writable", "engine-lets-in"}
+    alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous"}
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor_report.document(examination, ())["not_examined"] == len(examination.ended(Outcome.NOT_EXAMINED))

@@ -8,7 +8,7 @@ from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom, checking, error, info, warning
 from haop.model.spec import ClusterSpec, Durability, node_image
-from haop.operations import discarded_wal, orphans
+from haop.operations import backup, discarded_wal, orphans
 
 _check = partial(checking, Group.PROJECT)
 _PLAIN_TEXT = "Readable passwords are the most common way into a database."
@@ -132,6 +132,16 @@ def not_named(facts: Facts) -> Results:
 
 
 @_check(
+    "backup-keep-ambiguous",
+    "backup.keep has a clear unit",
+    why="Read as minutes, a retention that meant months would delete almost all backups; without one, the disk fills.",
+)
+def keep_ambiguous(facts: Facts) -> Results:
+    """A retention with the unit `m`."""
+    yield from map(symptom, backup.keep_findings(facts.spec))
+
+
+@_check(
     "up-refused",
     "haop up can start the cluster",
     why=("A port in use or an unreadable folder is better found before an outage than after it."),
@@ -242,6 +252,7 @@ PROJECT: tuple[Check[Facts], ...] = (
     stack_edited,
     stack_stale,
     not_named,
+    keep_ambiguous,
     up_refused,
     image_floating,
     single_host,

@@ -1,0 +1,106 @@
+"""`backup.keep = "6m"` may mean minutes or months, so nothing is pruned."""
+
+import json
+import os
+import re
+import subprocess
+import time
+
+import pytest
+
+from haop.model.table import Table
+from haop.operations.backup import Store
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.sidecars.backup import Archive
+from tests import support
+from tests.backup.support import archived, repository, take, with_repository
+
+
+def set_keep(cluster, keep):
+    config = cluster.project.root / "haop.toml"
+    config.write_text(re.sub(r'(?m)^keep = ".*"', f'keep = "{keep}"', config.read_text()))
+    return Cluster.of(load(cluster.project.root))
+
+
+def warnings(done):
+    document = json.loads(done.out)
+    found = [finding for part in document.get("checks", [document]) for finding in part["findings"]]
+    return [finding for finding in found if finding["code"] == "backup-keep-ambiguous"]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("keep", "seconds"), [("6m", None), ("0.5m", None), ("6min", 360), ("6mo", 186 * 86400)])
+def test_only_m_is_ambiguous(keep, seconds):
+    archive = Archive.from_table(Table("backup", {"repository": "/backups", "keep": keep}), given=True)
+    assert archive.keep_seconds == seconds
+
+
+@pytest.mark.quick
+def test_doctor_names_both_readings(folder, haop):
+    cluster = with_repository(support.make_project(folder / "shop"), folder / "backups", 'keep = "6m"')
+    (warning,) = warnings(haop("-C", "shop", "doctor", "--json"))
+    assert warning["severity"] == "warning"
+    assert "6 minutes or 6 months" in warning["message"]
+    assert '"6min" for minutes or "6mo" for months' in warning["hint"]
+    set_keep(cluster, "6mo")
+    assert warnings(haop("-C", "shop", "doctor", "--json")) == []
+
+
+@pytest.mark.quick
+def test_salvage_remove_deletes_nothing(folder, haop):
+    kept = support.make_project(folder / "shop").project.state / "salvage" / "db1-old"
+    kept.mkdir(parents=True)
+    meta = {"node": "db1", "timeline": 2, "from_lsn": "0/1", "to_lsn": "0/2", "kept_at": "20200101T000000Z"}
+    (kept / "meta.json").write_text(json.dumps(meta))
+    done = haop("-C", "shop", "salvage", "remove", "--older", "6m", "--yes")
+    assert (done.code, kept.exists()) == (0, True)
+    assert "6 minutes or 6 months" in done.err
+    assert haop("-C", "shop", "salvage", "remove", "--older", "6mo", "--yes").code == 0
+    assert not kept.exists()
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "180s"])])
+def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
+    """The script's `remove` with the service's environment, and an rclone that prints its arguments."""
+    made = support.make_project(folder / "shop")
+    env = made.project.root / ".env"
+    env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")
+    cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
+    (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
+    (remove,) = re.findall(r"(?ms)^remove\(\) \{.*?^\}", cluster.stack()["offsite.sh"])
+    script = f'state=. repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nremove'
+    environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
+    done = subprocess.run(
+        ("sh", "-euc", script), cwd=folder, env=environment, capture_output=True, text=True, check=True
+    )
+    assert re.findall(r"(?m)^delete .*--min-age (\S+)", done.stdout) == ages
+
+
+def test_nothing_is_pruned_until_the_unit_is_clear(runtime, haop):
+    with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
+        root, home = str(clear.project.root), repository(clear)
+        first = take(clear, full=True)
+        take(clear, full=True)
+        (abandoned := home / "abandoned" / "old").mkdir(parents=True)
+        for path in (abandoned.parent, abandoned):
+            os.chown(path, home.stat().st_uid, home.stat().st_gid)
+        os.utime(abandoned, (time.time() - 3 * 86400,) * 2)
+        stored = {*home.glob("backups/*"), *home.glob("wal/" + "?" * 24), abandoned}
+
+        ambiguous = set_keep(clear, "0m")
+        done = haop("-C", root, "backup", "prune", "--yes")  # the service still has the earlier value
+        assert {path for path in stored if not path.exists()} == set()
+        assert (done.code, done.out) == (0, "")
+        assert "0 minutes or 0 months" in done.err
+
+        for options in ((), ("--yes",)):  # before and after the restart of the service
+            assert len(warnings(haop("-C", root, "up", "--json", *options))) == 1
+            assert Store.of(ambiguous).run("prune") == ""  # as the schedule and a full disk call it
+            assert {path for path in stored if not path.exists()} == set()
+
+        set_keep(clear, "0min")
+        assert warnings(haop("-C", root, "up", "--json", "--yes")) == []
+        assert haop("-C", root, "backup", "prune", "--yes").out == f"removed {first}\n"
+        assert not abandoned.exists()
