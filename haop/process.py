@@ -268,12 +268,6 @@ def reap(pid: int) -> None:
         return
 
 
-def proxies() -> dict[str, str]:
-    """The variables that lead a program to the internet where only a proxy does."""
-    names = ("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
-    return {name: os.environ[name] for upper in names for name in (upper, upper.lower()) if name in os.environ}
-
-
 def _environment(extra: Mapping[str, str] | None) -> dict[str, str]:
     """A small, predictable environment: programs print English, and the operator's PG* variables have no effect."""
     kept = {key: os.environ[key] for key in ("PATH", "TZ", "LD_LIBRARY_PATH", TIME_SCALE) if key in os.environ}

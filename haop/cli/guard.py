@@ -38,7 +38,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """Show the guard's state, problems and last actions.
 
     \b
-    Exit codes: 0 running, or disabled in haop.toml; 3 not running, or stalled.
+    Exit codes: 0 running, or disabled in haop.toml; 3 not running, stalled, or without access to the nodes.
 
     \b
     Examples:
@@ -82,7 +82,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
         ]
         for line in filter(None, lines):
             OUT.print(one_line(line), soft_wrap=True)
-    if project.spec.guard.enabled and (stalled or not guard):
+    if project.spec.guard.enabled and not (guard and guarding.works(project, guard)):
         raise typer.Exit(3)
 
 
@@ -177,6 +177,9 @@ def install(
     systemd also restarts the guard if it is killed. Run as root, it installs a system unit in /etc/systemd/system. Run
     as another user, it installs a user unit in ~/.config/systemd/user, which starts at boot only after `loginctl
     enable-linger`.
+
+    The guard gets this command's variables for Docker, PostgreSQL's programs and proxies, from a file beside the unit
+    that only its owner can read. After they change: haop guard uninstall, then this command again.
 
     \b
     Exit codes: 0 running, 2 no systemd, or a unit of that name exists that haop did not write.

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator, Mapping
@@ -15,9 +16,9 @@ from typing import Any
 import haop
 from haop import state_file
 from haop.clock import moment
-from haop.control import kernel_lock
+from haop.control import guard_environment, kernel_lock
 from haop.errors import HaopError, Refused
-from haop.process import proxies, spawn
+from haop.process import spawn
 from haop.project import CONFIG, ENV, Project
 from haop.runtimes import processes
 from haop.runtimes.priority import Priority
@@ -29,6 +30,7 @@ STALLED_SECONDS = 20.0
 _START_SECONDS, _END_SECONDS = 30.0, 60.0
 _LOG_LIMIT = 2**20
 _ORDINARY = Priority()
+_PACKAGE = Path(haop.__file__).parent
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,7 +40,10 @@ class GuardProcess:
     pid: int
     process: str | None  # distinguishes it from other processes that had the same pid
     since: str  # ISO 8601, UTC
-    runs_with: str  # a digest of haop, haop.toml and .env
+    runs_with: str  # a digest of haop, haop.toml, .env and HAOP_PG_BINDIR
+    version: str = ""  # of haop; 0.1.0 does not record it
+    package: str = ""  # the folder of its code
+    modified: int = 0  # the last change of that code before the guard started, in nanoseconds since 1970
     boot: str = ""  # the boot that `began` is counted from
     began: float = 0.0
     priority: Priority = _ORDINARY
@@ -87,6 +92,7 @@ def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[Guar
     record = {
         "since": now.wall.isoformat(timespec="seconds"), "runs_with": _digest(project),
         "boot": now.boot, "began": now.seconds, "priority": asdict(priority),
+        "version": haop.__version__, "package": str(_PACKAGE), "modified": _modified(),
     }  # fmt: skip
     lock = GuardLock(project, record)
     if not lock.acquire():
@@ -110,7 +116,8 @@ def running_guard(project: Project) -> GuardProcess | None:
     return GuardProcess(
         pid=record["pid"], process=record.get("process"), since=str(record["since"]),
         runs_with=str(record.get("runs_with")), boot=str(record.get("boot")), began=float(record.get("began") or 0.0),
-        priority=Priority.parse(record.get("priority")),
+        priority=Priority.parse(record.get("priority")), version=str(record.get("version") or ""),
+        package=str(record.get("package") or ""), modified=int(record.get("modified") or 0),
     )  # fmt: skip
 
 
@@ -155,6 +162,24 @@ def stalled(project: Project, there: GuardProcess) -> str | None:
     return None
 
 
+def runtime_problem(project: Project, there: GuardProcess) -> str | None:
+    """Why a running guard cannot fence or start the nodes; None if it has found no such problem."""
+    problem = status_of(project, there).get("runtime_problem")
+    return str(problem) if problem else None
+
+
+def works(project: Project, there: GuardProcess) -> bool:
+    """Whether a running guard could fail over."""
+    return not (stalled(project, there) or runtime_problem(project, there))
+
+
+def runs_older_code(there: GuardProcess) -> bool:
+    """Whether the guard has a lower version than this process, or the same from files that were replaced since."""
+    if there.version != haop.__version__:
+        return _numbers(there.version) < _numbers(haop.__version__)
+    return there.package == str(_PACKAGE) and there.modified < _modified()
+
+
 def ensure(project: Project) -> GuardProcess | None:
     """Have a guard running with the current haop.toml and .env; none if haop.toml disables it.
 
@@ -162,7 +187,7 @@ def ensure(project: Project) -> GuardProcess | None:
         HaopError: the guard did not start.
     """
     running = running_guard(project)
-    if running and not (project.spec.guard.enabled and is_current(project, running) and not stalled(project, running)):
+    if running and not (project.spec.guard.enabled and is_current(project, running) and works(project, running)):
         stop(project)
         running = None
     if running or not project.spec.guard.enabled:
@@ -173,7 +198,7 @@ def ensure(project: Project) -> GuardProcess | None:
         path.replace(path.with_suffix(".1"))
     path.touch(mode=0o600)
     before = path.stat().st_size
-    pid = spawn(argv(project), log=path, environment=proxies(), cwd=Path("/"))
+    pid = spawn(argv(project), log=path, environment=guard_environment.inherited(), cwd=Path("/"))
     identity = processes.identity(pid)
 
     def started() -> GuardProcess | None:
@@ -233,12 +258,21 @@ def _lock(project: Project) -> Path:
 
 
 def _digest(project: Project) -> str:
-    parts = [_code(), *((project.root / name).read_bytes() for name in (CONFIG, ENV))]
+    programs = guard_environment.inherited().get("HAOP_PG_BINDIR", "")
+    parts = [repr((_code(), programs)).encode(), *((project.root / name).read_bytes() for name in (CONFIG, ENV))]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
 
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)[:3]))
+
+
+def _modified() -> int:
+    return max(modified for _, _, modified in _code())
+
+
 @cache
-def _code() -> bytes:
+def _code() -> tuple[tuple[str, int, int], ...]:
     """A fingerprint of the installed haop: a guard that outlives an upgrade may miss modules when it needs them."""
-    files = [(path.name, path.stat()) for path in sorted(Path(haop.__file__).parent.rglob("*.py"))]
-    return repr([(name, found.st_size, found.st_mtime_ns) for name, found in files]).encode()
+    files = [(path.name, path.stat()) for path in sorted(_PACKAGE.rglob("*.py"))]
+    return tuple((name, found.st_size, found.st_mtime_ns) for name, found in files)

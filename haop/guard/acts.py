@@ -202,13 +202,15 @@ class Acts:
         """The act succeeded."""
         self._problems.clear(f"{what} {node}" if node else what)
 
-    def write_status(self, busy: str | None, primary: str | None, position: WalPosition | None) -> None:
+    def write_status(
+        self, busy: str | None, primary: str | None, runtime_problem: str | None, position: WalPosition | None
+    ) -> None:
         """Write what `haop guard status` shows, and what the next guard starts with."""
         while self._unrecorded and self._recorded(self._unrecorded[0]):
             self._unrecorded.popleft()
         status = {
             "primary": primary, "doing": busy or guarding.WATCHES, "trouble": self._problems.current(),
-            "written": position.document if position else None,
+            "written": position.document if position else None, "runtime_problem": runtime_problem,
         }  # fmt: skip
         self._attempt("status of the guard", partial(guarding.write_status, self._cluster.project, status))
 

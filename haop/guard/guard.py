@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop import process
-from haop.control import guard_hold, guarding, intent
+from haop.control import guard_environment, guard_hold, guarding, intent
 from haop.control.guarding import GuardLock
 from haop.guard.acts import Acts
 from haop.guard.decide import decide, primary_of
@@ -63,7 +63,7 @@ class Guard:
         self._acts = Acts(cluster, self._problems)
         self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
         self._returning: dict[str, float] = {}  # nodes that were brought back and do not stream yet, since when
-        self._status: tuple[str | None, str | None] | None = None  # as last written
+        self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
         self._status_at = self._checked_at = 0.0
         self._project_seen = time.monotonic()
@@ -92,7 +92,8 @@ class Guard:
     def _tell_others(self) -> None:
         """Metrics and messages, in a process of their own: nothing that they do or wait for can delay a failover."""
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
-        for _ in process.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=process.proxies()):
+        environment = guard_environment.inherited()
+        for _ in process.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
     def _is_in_charge(self) -> bool:
@@ -176,7 +177,8 @@ class Guard:
 
     def _carry_out(self, decision: Decision) -> None:
         """Act. Afterwards look at every node, also after an error."""
-        self._acts.write_status(decision.what, self._status[1] if self._status else None, self._position)
+        primary = self._status[1] if self._status else None
+        self._acts.write_status(decision.what, primary, self._probes.runtime_problem, self._position)
         self._status = None
         try:
             match decision:
@@ -269,7 +271,7 @@ class Guard:
     def _write_status(self) -> None:
         """Write what `haop guard status` shows: a change at once, else every few seconds."""
         now, primary = time.monotonic(), primary_of(self._view)
-        status = (self._view.busy, primary.name if primary else None)
+        status = (self._view.busy, primary.name if primary else None, self._probes.runtime_problem)
         if status == self._status and now - self._status_at < _STATUS_SECONDS:
             return
         self._status, self._status_at = status, now

@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING
 from haop.errors import HaopError
 from haop.guard.flush_progress import FlushProgress, advance
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation
-from haop.guard.problems import Problems, run_supervised
+from haop.guard.problems import Problems, described, run_supervised
 from haop.model.probe import NoAnswer
 from haop.model.server import Role
+from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.postgres.answers import Unanswered
 from haop.postgres.probing import ProbeConnection, try_connect
+from haop.runtimes.base import Equipped
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -32,6 +34,7 @@ _ASLEEP_SECONDS = 0.5
 # A server that has just gone may be back in a moment, so it is polled quickly at first, and slowly later.
 _AGAIN_SECONDS, _QUICKLY_SECONDS = 0.1, 10.0
 _RETURN_SECONDS = 1.0
+_RUNTIME_SECONDS = 10.0  # between two checks of a runtime that works
 
 
 class Probes:
@@ -45,6 +48,8 @@ class Probes:
         self._reasons: dict[tuple[str, float], str] = {}  # of ends that were told without
         self.sync_state: dict[str, str] = {}  # per primary: whom it waits for and who streams, for comparison only
         self._progress: dict[str, FlushProgress] = {}  # per primary
+        self.runtime_problem: str | None = None  # why the guard could not fence or start a node
+        self._answered = 0.0  # when any server last answered
         self._problems = problems
         self._cluster = cluster
         self._until = until
@@ -72,6 +77,7 @@ class Probes:
         names = [node.name for node in self._cluster.project.spec.nodes]
         threads: dict[str, Callable[[], None]] = {
             "exit events": partial(self._watch_exits, names), "stopped processes": self._watch_stops,
+            "runtime": partial(self._watch_runtime, names),
         }  # fmt: skip
         for name in names:
             self._standby_changed[name] = threading.Event()
@@ -94,6 +100,35 @@ class Probes:
             except HaopError as error:  # Docker may be restarting
                 self._problems.report("runtime", error.message)
                 self._until.wait(_RETURN_SECONDS)
+
+    def _watch_runtime(self, names: list[str]) -> None:
+        """While all servers answer, nothing else would show that the guard asks the wrong Docker, or none.
+
+        A problem counts when it is found twice in a row: the nodes may have started or stopped between two questions.
+        """
+        problem, checked = None, False
+        while not self._until.wait(_RETURN_SECONDS if problem or not checked else _RUNTIME_SECONDS):
+            checked = bool(self._answered)
+            before, problem = problem, self._check_runtime(names)
+            self.runtime_problem = problem if before else None
+            if self.runtime_problem:
+                self._problems.report("runtime of the nodes", self.runtime_problem)
+            else:
+                self._problems.clear("runtime of the nodes")
+
+    def _check_runtime(self, names: list[str]) -> str | None:
+        runtime = self._cluster.runtime
+        answering = time.monotonic() - self._answered < 2 * PACE_SECONDS
+        try:
+            if isinstance(runtime, Equipped):
+                runtime.psql()  # fails without PostgreSQL's programs
+            running = any(runtime.state(name).state in {State.RUNNING, State.PAUSED} for name in names)
+        except (HaopError, OSError) as error:
+            return described(error)
+        if running or not answering:
+            return None
+        where = "the guard's Docker" if self._cluster.project.spec.in_containers else "the project's folder"
+        return f"the servers answer, but {where} has no running node"
 
     def _watch_stops(self) -> None:
         """Whose processes are all stopped cannot answer: `guard.stopped_after` decides then, not its silence."""
@@ -136,6 +171,7 @@ class Probes:
                     self._progress[name] = advance(progress, time.monotonic(), pulse.flushed, pulse.receivers)
                 receiving, receivers = standby and pulse.timeline > 0, frozenset(pulse.receivers)
                 answered, before, state = time.monotonic(), state, (pulse.role, pulse.timeline, receivers)
+                self._answered = answered
                 answer = Answer(name, answered, pulse.role, pulse.timeline, receiving, receivers, pulse.flushed)
                 self._publish(answer, news=state != before)
                 self._until.wait(PACE_SECONDS)

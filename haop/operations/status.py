@@ -1,6 +1,6 @@
 """`haop status`: the state of the cluster, and its problems."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -57,32 +57,39 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
     return Assessment(status, findings, health(status, findings), addons)
 
 
-def _guard(cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
+def _guard(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Whether automatic failover works, if haop.toml enables the guard."""
     if not cluster.guarded or not any(status.reachable):
-        return ()
+        return
     if (guard := guarding.running_guard(cluster.project)) is None:
-        return (
-            Finding(
-                code="guard-absent", severity=Severity.WARNING,
-                message="guard not running: no automatic failover", hint="start it: haop up",
-            ),
+        yield Finding(
+            code="guard-absent", severity=Severity.WARNING,
+            message="guard not running: no automatic failover", hint="start it: haop up",
+        )  # fmt: skip
+        return
+    if problem := guarding.runtime_problem(cluster.project, guard):
+        yield Finding(
+            code="guard-no-runtime", severity=Severity.ERROR,
+            message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
+            hint="restart it with this shell's environment: haop up; "
+            "under systemd: haop guard uninstall, then haop guard install",
+        )  # fmt: skip
+    if guarding.runs_older_code(guard):
+        yield Finding(
+            code="guard-outdated", severity=Severity.INFO,
+            message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
+            hint="restart it: haop up; under systemd: haop guard install",
         )  # fmt: skip
     if why := guarding.stalled(cluster.project, guard):
-        return (
-            Finding(
-                code="guard-stalled", severity=Severity.WARNING, message=f"guard not working: {why}",
-                hint="replace it: haop up",
-            ),
+        yield Finding(
+            code="guard-stalled", severity=Severity.WARNING, message=f"guard not working: {why}",
+            hint="replace it: haop up",
         )  # fmt: skip
-    if pause := guard_hold.paused(cluster.project):
-        return (
-            Finding(
-                code="guard-paused", severity=Severity.INFO if pause.until else Severity.WARNING,
-                message=f"the guard is paused {pause.summary}", hint="haop guard resume",
-            ),
+    elif pause := guard_hold.paused(cluster.project):
+        yield Finding(
+            code="guard-paused", severity=Severity.INFO if pause.until else Severity.WARNING,
+            message=f"the guard is paused {pause.summary}", hint="haop guard resume",
         )  # fmt: skip
-    return ()
 
 
 def _drills(cluster: Cluster) -> tuple[Finding, ...]:

@@ -4,21 +4,24 @@ At most one guard is running: a guard that `haop up` started in the background i
 replace the guard of the unit. After a change of haop.toml `haop up` does replace it, until the next boot.
 """
 
+import hashlib
 import os
+import re
 import shutil
 import sys
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from haop import rights
-from haop.control import guarding
+from haop import rights, state_file
+from haop.control import guard_environment, guarding
 from haop.control.guarding import GuardProcess
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.process import run
 from haop.project import Project
 from haop.waiting import wait_until
 
-_ENVIRONMENT = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
+# Every user can read a unit, so only these are in it. The file beside it has all variables.
+_PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
 _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_booted(3))
 _SYSTEM, _USERS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
 _START_SECONDS = 30.0
@@ -28,7 +31,7 @@ def text(project: Project) -> str:
     """The content of the unit.
 
     Raises:
-        Refused: no guard is to run; or the folder's path has control characters, which could add lines to the unit.
+        Refused: no guard is to run; or the folder's path or a variable has control characters, which could add lines.
     """
     if project.spec.places:
         raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
@@ -36,14 +39,15 @@ def text(project: Project) -> str:
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
     from haop import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-    owner = rights.owner(project.root)
+    owner, variables = rights.owner(project.root), _variables(project)
     values = {
         "mark": _mark(project),
         "cluster": project.spec.name,
         "container": project.spec.runtime == "compose",
         "command": " ".join(_quoted(word) for word in guarding.argv(project)),
         "system": _system(),
-        "environment": [_quoted(f"{name}={os.environ[name]}") for name in _ENVIRONMENT if os.environ.get(name)],
+        "environment": [_quoted(f"{name}={variables[name]}") for name in _PUBLIC if variables.get(name)],
+        "environment_file": str(_environment_file(project)).replace("%", "%%"),
         "user": owner.name if _system() and owner else "",
         "target": "multi-user.target" if _system() else "default.target",
     }
@@ -56,10 +60,10 @@ def path(project: Project) -> Path:
 
 
 def install(project: Project) -> GuardProcess:
-    """Write the unit and start it; safe to repeat. Returns the running guard.
+    """Write the unit and its environment file, and start it; safe to repeat. Returns the running guard.
 
     Raises:
-        Refused: see `text`; or systemd is not running; or a unit with that name exists and has other content.
+        Refused: see `text`; or systemd is not running; or one of the two files exists and was edited.
         HaopError: systemd rejects the unit, or the guard did not start; then the unit is removed again.
     """
     unit, wanted = path(project), text(project)
@@ -69,17 +73,20 @@ def install(project: Project) -> GuardProcess:
             hint="start the guard at boot yourself: ExecStart in haop guard install --print shows the command",
         )
     before = unit.read_text(encoding="utf-8") if unit.exists() else None
-    if before not in {None, wanted}:
+    without_file = re.sub(r"(?m)^EnvironmentFile=.*\n", "", wanted)  # as haop 0.1.0 wrote it
+    if before not in {None, wanted, without_file}:
         raise Refused(
             f"{unit} already exists, with other content than haop would write",
             hint="check it, then remove it: haop guard uninstall",
         )
-    unit.parent.mkdir(parents=True, exist_ok=True)
+    changed = _write_environment(project)
     unit.write_text(wanted, encoding="utf-8")
     try:
         _systemctl("daemon-reload")
         if not _active(unit):
             _end_other(project)
+        elif changed or _needs_restart(project):
+            _systemctl("restart", unit.name)
         _systemctl("enable", "--now", unit.name)
         return wait_until(
             lambda: _found(project), deadline=_START_SECONDS, waiting_for="the guard to start",
@@ -105,9 +112,52 @@ def uninstall(project: Project) -> Path | None:
     with suppress(CommandFailed):  # systemd may never have loaded it
         _systemctl("disable", "--now", unit.name)
     unit.unlink()
+    _environment_file(project).unlink(missing_ok=True)
     with suppress(CommandFailed):
         _systemctl("daemon-reload")
     return unit
+
+
+def _variables(project: Project) -> dict[str, str]:
+    variables = guard_environment.inherited()
+    if _system() and rights.owner(project.root):
+        variables.pop("HOME", None)  # systemd sets that of the unit's user
+    if wrong := next((name for name, value in variables.items() if not f"{name}{value}".isprintable()), None):
+        raise Refused(f"the environment variable {wrong!r} contains a control character", hint="change or unset it")
+    return variables
+
+
+def _environment_file(project: Project) -> Path:
+    """Not in the project's folder: systemd reads it as root, and would follow a link of the folder's owner."""
+    return path(project).with_suffix(".env")
+
+
+def _write_environment(project: Project) -> bool:
+    """Write the file, quoted as systemd.exec(5) says for EnvironmentFile=. Returns whether it has changed.
+
+    Raises:
+        Refused: it was edited.
+    """
+    file = _environment_file(project)
+    before = file.read_text(encoding="utf-8", errors="replace") if file.exists() else None
+    if before is not None and before != _with_checksum(before.partition("\n")[2]):
+        raise Refused(
+            f"{file} was edited by hand",
+            hint="export its variables and remove it, then repeat the command",
+        )
+    escaped = {name: re.sub(r'["\\`$]', r"\\\g<0>", value) for name, value in _variables(project).items()}
+    wanted = _with_checksum("".join(f'{name}="{value}"\n' for name, value in escaped.items()))
+    state_file.replace(file, wanted, mode=0o600)
+    return wanted != before
+
+
+def _with_checksum(lines: str) -> str:
+    return f"# Written by haop guard install; checksum {hashlib.sha256(lines.encode()).hexdigest()[:16]}\n{lines}"
+
+
+def _needs_restart(project: Project) -> bool:
+    guard = _found(project)
+    return guard is not None and guarding.runs_older_code(guard)
 
 
 def _end_other(project: Project) -> None:

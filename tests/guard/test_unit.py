@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import get_args
 
+import psutil
 import pytest
 
 from haop.control import guarding
@@ -24,7 +25,7 @@ from haop.operations.cluster import Cluster
 from tests import support
 from tests.conftest import Haop
 
-_SYSTEMCTL = """import shlex, subprocess, sys
+_SYSTEMCTL = """import os, re, shlex, signal, subprocess, sys, time
 from pathlib import Path
 words = [word for word in sys.argv[1:] if not word.startswith("-")]
 folder = Path({folder!r})
@@ -35,11 +36,20 @@ if (folder / "broken").exists() and words[0] == "enable":
 lines = [line.partition("=") for file in folder.glob("*.service") for line in file.read_text().splitlines()]
 told = {{key: value for key, _, value in lines}}
 if words[0] == "is-active":
-    sys.exit(3)
-if words[0] == "enable":
+    sys.exit(0 if (folder / "active").exists() else 3)
+if words[0] == "restart":
+    os.kill(pid := int((folder / "pid").read_text()), signal.SIGTERM)
+    while (status := Path(f"/proc/{{pid}}/status")).exists() and "zombie" not in status.read_text():
+        time.sleep(0.05)
+if words[0] == "restart" or (words[0] == "enable" and not (folder / "active").exists()):
+    environment = {{"PATH": "/usr/bin:/bin"}}
+    if file := told.get("EnvironmentFile"):
+        for name, value in re.findall(r'(?m)^(\\w+)="(.*)"$', Path(file.removeprefix("-")).read_text()):
+            environment[name] = re.sub(r"\\\\(.)", r"\\1", value)
     argv = [word.replace("%%", "%").replace("$$", "$") for word in shlex.split(told["ExecStart"])]
-    subprocess.Popen(argv, cwd=told["WorkingDirectory"].replace("%%", "%"), start_new_session=True,
-        stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    guard = subprocess.Popen(argv, env=environment, cwd=told["WorkingDirectory"].replace("%%", "%"),
+        start_new_session=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    (folder / "pid").write_text(str(guard.pid))
 """
 
 
@@ -82,6 +92,44 @@ def test_the_unit_starts_a_guard_that_is_the_only_one_and_goes_with_it(shop: Clu
     assert "disable" in (systemd / "asked").read_text()
     guarding.stop(shop.project)
     guarding.ensure(shop.project)
+
+
+def test_its_guard_gets_the_commands_environment_and_no_other_user_reads_it(shop, systemd, monkeypatch):
+    proxy = 'http://me:top$e"cr\\et@127.0.0.1:9'
+    monkeypatch.setenv("HTTPS_PROXY", proxy)
+    monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
+    first = unit.install(shop.project)
+    assert psutil.Process(first.pid).environ().items() >= {"HTTPS_PROXY": proxy, "DOCKER_TLS_VERIFY": "1"}.items()
+    with_secret = [file for file in systemd.glob("haop-guard-*") if "me:top" in file.read_text()]
+    assert [file.stat().st_mode & 0o777 for file in with_secret] == [0o600]
+
+    (systemd / "active").touch()
+    assert unit.install(shop.project) == first
+    monkeypatch.delenv("HTTPS_PROXY")
+    assert "HTTPS_PROXY" not in psutil.Process(unit.install(shop.project).pid).environ()
+
+    unit.uninstall(shop.project)
+    assert list(systemd.glob("haop-guard-*")) == []
+    guarding.stop(shop.project)
+    guarding.ensure(shop.project)
+
+
+def test_a_unit_without_environment_file_is_completed_and_an_edited_file_is_kept(shop, systemd):
+    path, wanted = unit.path(shop.project), unit.text(shop.project)
+    path.write_text(re.sub(r"EnvironmentFile=.*\n", "", wanted))
+    unit.install(shop.project)
+    assert path.read_text() == wanted
+    file = path.with_suffix(".env")
+    file.write_text(edited := f"{file.read_text()}MINE=1\n")
+    with pytest.raises(Refused, match="was edited by hand"):
+        unit.install(shop.project)
+    assert file.read_text() == edited
+
+
+def test_a_variable_cannot_add_lines_to_the_unit(shop, monkeypatch):
+    monkeypatch.setenv("DOCKER_CONTEXT", "one\ntwo")
+    with pytest.raises(Refused, match="'DOCKER_CONTEXT' contains a control character"):
+        unit.text(shop.project)
 
 
 def test_a_unit_that_somebody_has_edited_is_left_alone(shop: Cluster, systemd: Path) -> None:

@@ -115,6 +115,8 @@ CLUSTER: tuple[Check[Facts], ...] = (
         "the guard is responding",
         "While the guard is stopped or hangs, there is no automatic failover.",
     ),
+    _check("guard-no-runtime", "the guard can fence and start the nodes", "No standby is promoted without a fence."),
+    _check("guard-outdated", "the guard runs the installed haop", "A guard keeps the code that it was started with."),
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
     _check("nobody-told", "somebody gets the alerts", "An alert that reaches nobody is none."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),

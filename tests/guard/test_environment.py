@@ -1,0 +1,154 @@
+"""The guard sees what the command saw, and `haop status` reports one that does not, or that runs older code."""
+
+import json
+import os
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingUnixStreamServer
+
+import psutil
+import pytest
+
+import haop
+from haop.control import guarding
+from haop.operations import status
+from haop.operations.up import watch
+from haop.postgres.binaries import installation
+from haop.waiting import wait_until
+from tests.conftest import only_compose, only_local
+from tests.support import Quiet
+
+
+class EmptyDocker(BaseHTTPRequestHandler):
+    """An engine without containers and volumes."""
+
+    def do_GET(self):
+        path = self.path.partition("?")[0]
+        if path.endswith("/version"):
+            code, body = 200, {"ApiVersion": "1.44", "Version": "25.0.0"}
+        elif path.endswith("/containers/json"):
+            code, body = 200, []
+        else:
+            code, body = 404, {"message": "not found"}
+        self.send_response(code)
+        self.send_header("Content-Length", str(len(text := json.dumps(body).encode())))
+        self.end_headers()
+        self.wfile.write(text)
+
+    def log_message(self, *_):
+        pass
+
+
+@contextmanager
+def empty_docker(path):
+    with ThreadingUnixStreamServer(str(path), EmptyDocker) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield f"unix://{path}"
+        finally:
+            server.shutdown()
+
+
+def start_guard(cluster, **environment):
+    guarding.stop(cluster.project)
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in environment.items():
+            patch.setenv(name, value)
+        watch(cluster, Quiet())
+    return guarding.running_guard(cluster.project)
+
+
+def guard_findings(cluster):
+    return [finding for finding in status.observe(cluster).findings if finding.code.startswith("guard-")]
+
+
+def assert_reported_and_replaced(cluster, haop, reason):
+    root, before = str(cluster.project.root), guarding.running_guard(cluster.project)
+    (finding,) = wait_until(lambda: guard_findings(cluster), deadline=40, pause=0.3, waiting_for="a finding")
+    assert (finding.code, finding.severity) == ("guard-no-runtime", "error")
+    assert reason in finding.message
+    assert [haop("-C", root, *command).code for command in (("status",), ("guard", "status"))] == [3, 3]
+    assert haop("-C", root, "up").code == 0
+    assert guarding.running_guard(cluster.project).pid != before.pid
+
+
+@only_local  # the same code starts it on both runtimes
+def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypatch):
+    wanted = {
+        "DOCKER_HOST": f"unix://{folder}/docker.sock", "DOCKER_CONTEXT": "rootless", "DOCKER_TLS_VERIFY": "1",
+        "DOCKER_CERT_PATH": str(folder), "HOME": str(folder), "XDG_RUNTIME_DIR": str(folder),
+        "SSH_AUTH_SOCK": f"{folder}/agent", "https_proxy": "http://127.0.0.1:9", "ALL_PROXY": "http://127.0.0.1:9",
+        "HAOP_PG_BINDIR": str(installation(shared.project.spec.postgres).bindir), "HAOP_ANYTHING": "1",
+    }  # fmt: skip
+    monkeypatch.chdir(folder)
+    guard = start_guard(shared, **wanted, DOCKER_CONFIG="docker", OTHER_TOKEN="secret")
+    found = psutil.Process(guard.pid).environ()
+    guarding.stop(shared.project)
+    assert {name: found.get(name) for name in wanted} == wanted
+    assert found["DOCKER_CONFIG"] == str(folder / "docker")
+    assert "OTHER_TOKEN" not in found
+
+
+@only_local  # containers bring their own programs
+def test_up_replaces_a_guard_that_uses_other_programs(shared, monkeypatch):
+    before = start_guard(shared)
+    monkeypatch.setenv("HAOP_PG_BINDIR", str(installation(shared.project.spec.postgres).bindir))
+    watch(shared, Quiet())
+    after = guarding.running_guard(shared.project)
+    assert after.pid != before.pid
+    assert psutil.Process(after.pid).environ()["HAOP_PG_BINDIR"] == os.environ["HAOP_PG_BINDIR"]
+
+
+@only_local  # see above
+def test_a_guard_without_postgresqls_programs_is_an_error(shared, haop, folder):
+    start_guard(shared, HAOP_PG_BINDIR=str(folder))
+    assert_reported_and_replaced(shared, haop, "does not have all of PostgreSQL's programs")
+
+
+@only_compose
+def test_a_guard_without_docker_is_an_error(shared, haop, folder):
+    start_guard(shared, DOCKER_HOST=f"unix://{folder}/missing.sock")
+    assert_reported_and_replaced(shared, haop, "Docker does not answer")
+
+
+@only_compose
+def test_a_guard_that_asks_another_docker_is_an_error(shared, haop, folder):
+    with empty_docker(folder / "docker.sock") as address:
+        start_guard(shared, DOCKER_HOST=address)
+        assert_reported_and_replaced(shared, haop, "the guard's Docker has no running node")
+
+
+@only_local  # the record is the same on both runtimes
+def test_status_reports_a_guard_of_the_first_releases(shared, haop):
+    root, lock = str(shared.project.root), shared.project.state / "guard" / "lock"
+    start_guard(shared)
+    assert guard_findings(shared) == []
+    record = json.loads(lock.read_text())
+    lock.write_text(json.dumps({key: record[key] for key in ("pid", "process", "since")} | {"runs_with": "0" * 64}))
+    done = haop("-C", root, "status")
+    assert done.code == 0
+    assert "the guard runs older code than this command" in done.out
+    assert "haop up" in done.out
+    assert haop("-C", root, "up").code == 0
+    assert guard_findings(shared) == []
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("version", "elsewhere", "modified", "older"),
+    [
+        ("", False, 0, True),
+        ("0.0.9", True, 2**63, True),
+        ("10.0.0", False, 0, False),
+        (haop.__version__, False, 0, True),
+        (haop.__version__, False, 2**63, False),
+        (haop.__version__, True, 0, False),
+    ],
+)
+def test_which_code_is_older(version, elsewhere, modified, older):
+    package = "/elsewhere/haop" if elsewhere else haop.__path__[0]
+    guard = guarding.GuardProcess(
+        pid=1, process=None, since="", runs_with="", version=version, package=package, modified=modified
+    )
+    assert guarding.runs_older_code(guard) is older
