@@ -14,12 +14,14 @@ import subprocess
 import sys
 import time
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor, wait
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from datetime import UTC, datetime
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+from typing import TypedDict
 
 import apprise
 import bcrypt
@@ -32,15 +34,24 @@ ALERTMANAGER, BETWEEN, WATCHER, EXPORTERS = range(PORT + 1, PORT + 5)
 NODES = dict(
     node.split("=") for node in os.environ["HAOP_NODES"].split()
 )  # those that get an exporter, with their places
-NEWEST = {}  # what Alertmanager has said last of each alert
+NEWEST: dict[str, "Alert"] = {}  # what Alertmanager has said last of each alert
 POOL = ThreadPoolExecutor(32)
 TOKEN = secrets.token_urlsafe()  # over several hosts others can reach these ports, too
+
+
+class Alert(TypedDict):
+    """An alert in the payload of Alertmanager's webhook."""
+
+    status: str
+    fingerprint: str
+    labels: dict[str, str]
+    annotations: dict[str, str]
 
 
 class Guard(http.client.HTTPConnection):
     """A connection to the guard of this machine."""
 
-    def connect(self):
+    def connect(self) -> None:
         """Through its socket."""
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
@@ -52,9 +63,9 @@ class Between(BaseHTTPRequestHandler):
 
     timeout = 5  # for a client that says nothing
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         """The metrics; an error if nobody has them."""
-        drill, *_ = drilled() or [None]
+        drill, *_ = drilled() or [""]
         if drill == "guard-absent":
             self.answer(503, b"a drill of the alerts")
             return
@@ -65,7 +76,7 @@ class Between(BaseHTTPRequestHandler):
         else:
             self.answer(200, found + f"haop_alert_test {int(drill == 'test')}\n".encode())
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         """Send alerts; Alertmanager repeats what nobody has received."""
         if not hmac.compare_digest((self.headers["Authorization"] or "").encode(), f"Bearer {TOKEN}".encode()):
             self.answer(403, b"")
@@ -74,19 +85,19 @@ class Between(BaseHTTPRequestHandler):
         received = [tell(alert) for alert in told["alerts"]]
         self.answer(200 if all(received) else 502, b"")
 
-    def answer(self, status, body):
-        """Send it."""
+    def answer(self, status: int, body: bytes) -> None:
+        """Send a response in plain text."""
         self.send_response(status)
         self.send_header("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, *_):
+    def log_message(self, *_: object) -> None:
         """Nothing: there is a request every few seconds."""
 
 
-def metrics():
+def metrics() -> bytes:
     """What the guard says, or the watcher of this host."""
     guarded, nonce = SOCKET.parent.is_dir(), secrets.token_hex()
     found = Guard("guard", timeout=10) if guarded else http.client.HTTPConnection("127.0.0.1", WATCHER, timeout=10)
@@ -104,20 +115,19 @@ def metrics():
         found.close()
 
 
-def tell(alert):
+def tell(alert: Alert) -> bool:
     """Send it to all addresses at once; whether anybody has received it. After 10 s Alertmanager tries again."""
     over, notes = alert["status"] == "resolved", alert["annotations"]
     provoked = alert["labels"]["alertname"] in drilled()  # any other is real, also during a drill
     title = f"{os.environ['HAOP_CLUSTER']}: {'drill: ' if provoked else ''}{'no longer seen: ' if over else ''}"
     mood = "success" if over else "failure" if alert["labels"]["severity"] == "critical" else "warning"
+    body = "The alert has ended." if over else notes["description"]
 
-    def send(address):
+    def send(address: str) -> bool:
         service = apprise.Apprise.instantiate(address)
-        return bool(
-            service and service.notify(title=title + notes["summary"], body=notes["runbook_url"], notify_type=mood)
-        )
+        return bool(service and service.notify(title=title + notes["summary"], body=body, notify_type=mood))
 
-    def kind(address):
+    def kind(address: str) -> str:
         return address.partition(":")[0] if apprise.Apprise.instantiate(address) else "no URL of Apprise"
 
     addresses = {  # the rest of an address may be a secret
@@ -136,7 +146,7 @@ def tell(alert):
     return True
 
 
-def repeat(alert, sent, send):
+def repeat(alert: Alert, sent: Future[bool], send: Callable[[], bool]) -> None:
     """For an hour, to an address that has missed what others got; until there is newer news of the same alert."""
     end = time.monotonic() + 3600
     while (sent.exception() or not sent.result()) and time.monotonic() < end:
@@ -146,7 +156,7 @@ def repeat(alert, sent, send):
         sent = POOL.submit(send)
 
 
-def drilled():
+def drilled() -> list[str]:
     """What `haop drill alert` does now, then the alerts that this causes; nothing also after one that was killed."""
     drill = STATE / "drill"
     try:
@@ -155,8 +165,8 @@ def drilled():
         return []
 
 
-def beat():
-    """Tell who watches from outside that somebody watches here."""
+def beat() -> None:
+    """Ping HEARTBEAT_URL once a minute, while the metrics can be read."""
     while url := secret("heartbeat"):
         try:
             metrics()
@@ -167,26 +177,26 @@ def beat():
             time.sleep(10)
 
 
-def secret(name):
+def secret(name: str) -> str:
     """A text that only this service has; "" if there is none."""
     file = SECRETS / name
     return file.read_text(encoding="utf-8").strip() if file.exists() else ""
 
 
-def say(text):
+def say(text: str) -> None:
     """A line for `haop logs`."""
     at = datetime.now(UTC).isoformat(" ", "milliseconds").partition("+")[0]
     sys.stdout.write(f"{at} UTC [{os.getpid()}] LOG:  haop: {text}\n")
     sys.stdout.flush()
 
 
-def written(name, settings):
+def written(name: str, settings: Mapping[str, object]) -> Path:
     """A file with them, and its path; JSON is YAML, too."""
     (STATE / name).write_text(json.dumps(settings), encoding="utf-8")
     return STATE / name
 
 
-def prometheus():
+def prometheus() -> tuple[str, ...]:
     """Its command; it asks every five seconds."""
     exporters = [
         {"targets": [f"127.0.0.1:{EXPORTERS + index}"], "labels": {"node": node}} for index, node in enumerate(NODES)
@@ -215,7 +225,7 @@ def prometheus():
     )  # fmt: skip
 
 
-def alertmanager():
+def alertmanager() -> tuple[str, ...]:
     """Its command. It forgets with the container whom it has told: an alert that goes on is told again."""
     webhook = {
         "url": f"http://127.0.0.1:{BETWEEN}/", "send_resolved": True,
@@ -239,7 +249,7 @@ def alertmanager():
     )  # fmt: skip
 
 
-def export(index, place):
+def export(index: int, place: str) -> None:
     """Run the exporter of a node; the alerts do not need it."""
     proof = "sslmode=verify-full&sslrootcert=/run/secrets/ca.crt" if secret("ca.crt") else "sslmode=disable"
     own = {
@@ -254,7 +264,7 @@ def export(index, place):
         time.sleep(10)
 
 
-def main():
+def main() -> None:
     """Until one of the programs ends: Docker then starts the container again."""
     try:
         server = ThreadingHTTPServer(("127.0.0.1", BETWEEN), Between)

@@ -31,7 +31,7 @@ def alert(
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Prove that somebody is told when something breaks.
+    """Prove that an alert reaches its addresses.
 
     First sends a test alert, which breaks nothing. If that arrives, breaks something until its alert reaches the
     addresses of NOTIFY_URLS, repairs it, and waits for the message that it is over. The messages begin with "drill:".

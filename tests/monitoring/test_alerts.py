@@ -1,17 +1,23 @@
 """Each alert fires when it should, and none on a healthy cluster; by Prometheus' own tool."""
 
 import re
+import runpy
 import shutil
 import subprocess
+import sys
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
 import yaml
+from apprise.plugins.custom_json import NotifyJSON
 
 from haop.monitoring.metrics import METRICS
 from haop.shipped import shipped
 from tests.conftest import REQUIRED
+
+pytestmark = pytest.mark.quick
 
 RULES = shipped("templates") / "alerts.yml"
 ALERTS = {rule["alert"]: rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
@@ -115,10 +121,36 @@ def test_every_alert_is_tested_and_asks_for_metrics_that_exist() -> None:
         assert {*re.findall(r"haop_\w+", rule["expr"])} <= known, name
 
 
-def test_every_runbook_is_there() -> None:
-    docs = Path(__file__).parents[2] / "docs"
-    for rule in ALERTS.values():
-        url = rule["annotations"]["runbook_url"]
-        page, _, anchor = url.rpartition("/docs/")[2].partition("#")
-        headings = re.findall("^### (.+)$", (docs / page).read_text(), re.MULTILINE)
-        assert not anchor or anchor in {heading.lower().replace(" ", "-") for heading in headings}, url
+@pytest.mark.quick
+@pytest.mark.parametrize("name", ALERTS)
+def test_an_alert_carries_its_remedy_and_no_link(name: str) -> None:
+    """tests/cli/test_docs.py checks that the commands exist."""
+    notes = ALERTS[name]["annotations"]
+    assert notes.keys() == {"summary", "description"}
+    assert re.search(r"\bhaop [a-z]+|\bpg_[a-z_]+", notes["description"]), "no command, view or function"
+    assert "://" not in "".join(notes.values())
+
+
+@pytest.mark.quick
+@pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # a plugin of Apprise imports it
+def test_the_monitor_sends_the_remedy_as_the_body(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "bcrypt", ModuleType("bcrypt"))  # only its image has it
+    for name, value in {"HAOP_PORT": "9090", "HAOP_NODES": "", "HAOP_CLUSTER": "shop"}.items():
+        monkeypatch.setenv(name, value)
+    monitor = runpy.run_path(str(shipped("compose") / "monitoring" / "monitor.py"))["tell"].__globals__
+    monitor["SECRETS"] = monitor["STATE"] = tmp_path
+    (tmp_path / "addresses").write_text("json://127.0.0.1/")
+    sent = []
+    monkeypatch.setattr(NotifyJSON, "notify", lambda _self, title, body, **_: sent.append((title, body)) or True)
+    rule = ALERTS["HaopGuardPaused"]
+    alert = {
+        "status": "firing", "fingerprint": "1", "annotations": rule["annotations"],
+        "labels": {"alertname": rule["alert"], **rule["labels"]},
+    }  # fmt: skip
+    with monitor["POOL"]:
+        assert monitor["tell"](alert)
+        assert monitor["tell"](alert | {"status": "resolved"})
+    assert sent == [
+        ("shop: The guard has been paused for an hour", rule["annotations"]["description"]),
+        ("shop: no longer seen: The guard has been paused for an hour", "The alert has ended."),
+    ]
