@@ -39,7 +39,8 @@ def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
     try:
         import apprise  # noqa: PLC0415 - an extra, and takes 300 ms
     except ImportError as error:
-        raise BadConfiguration("Apprise is not installed", hint="pip install 'haop[notify]'") from error
+        hint = "pipx inject haop apprise (without pipx: pip install apprise)"
+        raise BadConfiguration("Apprise is not installed", hint=hint) from error
     logging.getLogger("apprise").propagate = False  # its complaints quote tokens
     if not (service := apprise.Apprise.instantiate(url)):
         return f"address {number}, which Apprise cannot read", False

@@ -61,8 +61,11 @@ def require() -> None:
         Refused: a Python package is not installed.
     """
     if missing := [name for name in _NEEDS if not find_spec(name)]:
-        raise Refused(f"the demo application needs Python packages that are not installed: {', '.join(missing)}",
-                      hint='pip install "haop[django]" gunicorn redis')  # fmt: skip
+        packages = "django psycopg-pool gunicorn redis"
+        raise Refused(
+            f"the demo application needs Python packages that are not installed: {', '.join(missing)}",
+            hint=f"pipx inject haop {packages} (without pipx: pip install {packages})",
+        )
 
 
 def prepare(cluster: Cluster) -> None:

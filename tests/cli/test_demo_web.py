@@ -21,7 +21,10 @@ from tests import support
 from tests.conftest import Haop
 
 HAOP = (sys.executable, "-m", "haop")
-pytestmark = pytest.mark.skipif(not support.available(), reason="PostgreSQL is not on this machine")
+pytestmark = [
+    pytest.mark.usefixtures("default_ports"),
+    pytest.mark.skipif(not support.available(), reason="PostgreSQL is not on this machine"),
+]
 
 
 @contextmanager
@@ -88,6 +91,7 @@ def test_kept_it_says_in_its_last_line_how_to_end_both(folder: Path) -> None:
     assert support.processes_in(folder) == []
 
 
+@pytest.mark.quick
 def test_without_django_or_gunicorn_nothing_is_begun(folder: Path, haop: Haop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
     monkeypatch.setattr(demo_web, "find_spec", lambda _: None)
@@ -95,7 +99,8 @@ def test_without_django_or_gunicorn_nothing_is_begun(folder: Path, haop: Haop, m
     assert (done.code, done.out) == (2, "")
     assert done.err == (
         "error: the demo application needs Python packages that are not installed: django, gunicorn, redis\n"
-        'hint:  pip install "haop[django]" gunicorn redis\n'
+        "hint:  pipx inject haop django psycopg-pool gunicorn redis"
+        " (without pipx: pip install django psycopg-pool gunicorn redis)\n"
     )
     assert list(folder.iterdir()) == []
 
@@ -116,6 +121,7 @@ def test_nobody_who_looks_sees_a_page_fail_and_one_page_is_left(folder: Path) ->
     assert support.processes_in(folder) == []
 
 
+@pytest.mark.quick
 def test_containers_are_told_of_another_way(haop: Haop, folder: Path) -> None:
     done = haop("demo", "--web", "--runtime", "compose")
     assert done.code == 2
