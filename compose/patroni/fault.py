@@ -11,8 +11,10 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from typing import TypedDict
 
 import docker
 
@@ -44,31 +46,43 @@ table {table} {{
 """
 
 
-def nft(rules):
+class Order(TypedDict):
+    """The fault to inflict: this program's argument, as JSON."""
+
+    project: str
+    self: str  # the service of this container
+    seconds: int
+    cut: list[str]  # hosts and networks
+    sends: bool  # whether packets to them still leave
+    ssh: int  # the port that stays open
+    kill: list[str] | None  # services; None: all
+
+
+def nft(rules: str) -> None:
     """Have the kernel accept these rules."""
     subprocess.run(("nft", "-f", "-"), input=rules, text=True, check=True)
 
 
-def addresses(names):
+def addresses(names: Iterable[str]) -> Iterator[str]:
     """The addresses of hosts, which may have names; networks as they are."""
     for name in names:
         if "/" in name:
             yield name
         else:
-            yield from {found[4][0] for found in socket.getaddrinfo(name, None)}
+            yield from {str(found[4][0]) for found in socket.getaddrinfo(name, None)}
 
 
-def elements(others, seconds):
+def elements(others: Sequence[str], seconds: int) -> str:
     """The part of a set that names them, and when the kernel forgets them."""
     return f"elements = {{ {', '.join(f'{each} timeout {seconds}s' for each in others)} }}" if others else ""
 
 
-def inflict(order, engine):
+def inflict(order: Order, engine: docker.DockerClient) -> None:
     """Cut the network, then kill: nobody is told that a connection has ended."""
     if order["cut"]:
-        others = {True: [], False: []}
-        for each in addresses(order["cut"]):
-            others[":" in each].append(each)
+        others: dict[bool, list[str]] = {True: [], False: []}
+        for address in addresses(order["cut"]):
+            others[":" in address].append(address)
         old, new = (elements(others[is_new], order["seconds"]) for is_new in (False, True))
         sent = "accept" if order["sends"] else "drop"
         nft(RULES.format(table=TABLE, ssh=order["ssh"], others4=old, others6=new, sent=sent))
@@ -80,10 +94,12 @@ def inflict(order, engine):
         each.kill()
 
 
-def repair(order, engine):
+def repair(order: Order, engine: docker.DockerClient) -> None:
     """Undo it, each step until it succeeds; then remove this container."""
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    steps = [lambda: nft(f"add table {TABLE}\ndelete table {TABLE}")] if order["cut"] else []
+    steps: list[Callable[[], None]] = []
+    if order["cut"]:
+        steps.append(partial(nft, f"add table {TABLE}\ndelete table {TABLE}"))
     if ENDED.exists():
         ended = json.loads(ENDED.read_text(encoding="utf-8"))
         steps += [partial(engine.api.start, each) for each in ended]
@@ -100,7 +116,7 @@ def repair(order, engine):
     engine.api.remove_container(f"{order['project']}-{order['self']}-1", v=True, force=True)
 
 
-def main():
+def main() -> None:
     """Break it, say so, and mend it after the time or when told to end."""
     order, engine = json.loads(sys.argv[1]), docker.from_env()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 SECONDS, ATTEMPTS = 2.0, 3
 
 
-def reach(place):
+def reach(place: tuple[str, int]) -> float | str:
     """The seconds that a connection takes, which is one round trip: the shortest of some. Or the reason for none."""
     trips = []
     try:
@@ -26,14 +26,14 @@ def reach(place):
     return min(trips)
 
 
-def packages():
+def packages() -> dict[str, str]:
     """Each installed package, with its version."""
     query = ("dpkg-query", "--show", "--showformat", "${Package} ${Version}\n")
     listed = subprocess.run(query, check=True, capture_output=True, text=True).stdout
     return dict(line.split(" ", 1) for line in listed.splitlines())
 
 
-def main():
+def main() -> None:
     """Print both as JSON."""
     services = json.loads(sys.argv[1])
     with ThreadPoolExecutor(len(services) or 1) as pool:

@@ -9,10 +9,12 @@ import json
 import logging
 import time
 from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
+from typing import Any, Protocol
 
 import docker
 import requests
@@ -26,11 +28,26 @@ export PGPASSWORD="$(cat /etc/haop/superuser_password)" PGOPTIONS='-c statement_
 timeout 10 psql -XAtqw -h /var/run/postgresql -p "$0" -U postgres -c "$1"
 """
 
+Document = dict[str, Any]  # JSON
+Series = tuple[str, dict[str, str], float]  # name, labels, value
+
+
+class Watcher(Protocol):
+    """What this module needs of watch.py, which imports it."""
+
+    session: requests.Session
+
+    def ask(self, what: str, document: Document) -> Document:
+        """The answer of etcd; empty if no member answers."""
+
+    def run_in(self, service: str, *command: str, user: str = "") -> str:
+        """What a command prints in the container of a service."""
+
 
 class Measuring:
     """Leaves in etcd how the services of this host are."""
 
-    def __init__(self, watcher, settings):
+    def __init__(self, watcher: Watcher, settings: Document) -> None:
         self.watcher = watcher
         self.folder = settings["folder"]  # of etcd
         self.nodes = settings["nodes"]  # of this host, with their ports
@@ -38,7 +55,7 @@ class Measuring:
         self.archive = settings["archive"]  # the service with the backups, if it is here
         self.scheduled = settings["scheduled"]  # whether it takes them by itself
 
-    def run(self):
+    def run(self) -> None:
         """Twice a minute."""
         while True:
             for name in (*self.nodes, *filter(None, [self.archive])):
@@ -50,7 +67,7 @@ class Measuring:
                 self.watcher.ask("put", {"key": encoded(self.folder + name), "value": encoded(json.dumps(series))})
             time.sleep(PAUSE_SECONDS)
 
-    def of_node(self, node):
+    def of_node(self, node: str) -> Iterator[Series]:
         """The disk of a node, and what its server says; nothing of that if it does not answer."""
         printed = self.watcher.run_in(node, "sh", "-c", MEASURE, str(self.nodes[node]), self.query)
         disk, _, said = printed.partition("\n")
@@ -70,7 +87,7 @@ class Measuring:
         for archiver in found["archiver"] or ():
             yield "haop_archive_command_failing", {"node": node}, archiver["failing"]
 
-    def of_archive(self):
+    def of_archive(self) -> Iterator[Series]:
         """What `backup.sh health` prints."""
         for line in self.watcher.run_in(
             self.archive, "sh", "/etc/haop/backup.sh", "health", user="postgres"
@@ -88,7 +105,7 @@ class Measuring:
 class Gathering:
     """Answers Prometheus, on this host only."""
 
-    def __init__(self, watcher, settings):
+    def __init__(self, watcher: Watcher, settings: Document) -> None:
         self.watcher = watcher
         self.port = settings["port"]
         self.secret = settings["secret"].encode()
@@ -97,16 +114,17 @@ class Gathering:
         self.watchers = settings["watchers"]  # who measures each service
         self.sync = settings["sync"]  # whether commits are to wait for a standby
         self.pool = ThreadPoolExecutor(len(self.rest) + 1)
-        self.newest = {name: (None, time.monotonic()) for name in self.watchers}  # its revision, and when it was new
+        # Of each service: its revision in etcd, and when that was new.
+        self.newest: dict[str, tuple[str | None, float]] = dict.fromkeys(self.watchers, (None, time.monotonic()))
 
-    def run(self):
+    def run(self) -> None:
         """Until an error."""
         outer = self
 
         class Handler(BaseHTTPRequestHandler):
             timeout = 5  # for a client that says nothing
 
-            def do_GET(self):
+            def do_GET(self) -> None:
                 """All metrics."""
                 body = "".join(map(line, outer.series())).encode()
                 self.send_response(200)
@@ -118,13 +136,13 @@ class Gathering:
                 self.end_headers()
                 self.wfile.write(body)
 
-            def log_message(self, *_):
+            def log_message(self, *_: object) -> None:
                 """Nothing: there is a request every few seconds."""
 
         with ThreadingHTTPServer(("127.0.0.1", self.port), Handler) as server:
             server.serve_forever()
 
-    def series(self):
+    def series(self) -> Iterator[Series]:
         """Name, labels and value of each."""
         last = self.folder[:-1] + chr(ord(self.folder[-1]) + 1)
         # Also from a member without a majority: then the metrics matter most.
@@ -134,7 +152,7 @@ class Gathering:
         yield from self.of_patroni(found)
         yield from self.of_watchers(measured.result().get("kvs", []), found)
 
-    def of_watchers(self, measured, found):
+    def of_watchers(self, measured: Sequence[Document], found: Mapping[str, Document]) -> Iterator[Series]:
         """What they have left in etcd, and which of them leave nothing new. The clocks of the hosts may differ."""
         now = time.monotonic()
         for each in measured:
@@ -151,8 +169,8 @@ class Gathering:
         for watcher in silent:
             yield "haop_finding", {"code": "guard-stalled", "severity": "error", "node": watcher}, 1
 
-    def of_patroni(self, found):
-        """Who is what, and how far."""
+    def of_patroni(self, found: Mapping[str, Document]) -> Iterator[Series]:
+        """The role and the WAL position of each node."""
         up = {node: status for node, status in found.items() if "xlog" in status}
         primaries = [node for node, status in up.items() if "location" in status["xlog"]]
         yield "haop_primaries", {}, len(primaries)
@@ -170,8 +188,8 @@ class Gathering:
             for *_, at, _leader in (self.ask_patroni(primaries[0], "history") or [])[-1:]:
                 yield "haop_last_failover_timestamp_seconds", {}, datetime.fromisoformat(at).timestamp()
 
-    def of_standbys(self, up, primary):
-        """How far they are behind, and who confirms commits."""
+    def of_standbys(self, up: Mapping[str, Document], primary: Document) -> Iterator[Series]:
+        """The lag of each standby, and the number of synchronous ones."""
         end = primary["xlog"]["location"]
         for node, status in up.items():
             if status is not primary and not status["xlog"]["paused"]:
@@ -181,7 +199,7 @@ class Gathering:
             confirm = [each["state"] == "streaming" and each["sync_state"] in {"sync", "quorum"} for each in senders]
             yield "haop_synchronous_standbys", {}, sum(confirm)
 
-    def ask_patroni(self, node, what="patroni"):
+    def ask_patroni(self, node: str, what: str = "patroni") -> Any:
         """What it says, by default of its server; nothing if it does not answer."""
         try:
             return self.watcher.session.get(f"{self.rest[node]}/{what}", timeout=2).json()
@@ -189,24 +207,24 @@ class Gathering:
             return {}
 
 
-def line(series):
+def line(series: Series) -> str:
     """In Prometheus' text format."""
     name, labels, value = series
     return f"{name}{{{','.join(f'{key}={json.dumps(text)}' for key, text in labels.items())}}} {float(value)!r}\n"
 
 
-def encoded(text):
+def encoded(text: str) -> str:
     """As etcd's gateway wants it."""
     return b64encode(text.encode()).decode()
 
 
-def begin(make_watcher, settings):
+def begin(make_watcher: Callable[[], Watcher], settings: Document) -> None:
     """Measure, and gather beside Prometheus; the threads end with the process."""
     for work in (Measuring, *([Gathering] if "port" in settings else [])):
         Thread(target=go_on, args=(work, make_watcher, settings), daemon=True).start()
 
 
-def go_on(work, make_watcher, settings):
+def go_on(work: type[Measuring | Gathering], make_watcher: Callable[[], Watcher], settings: Document) -> None:
     """Begin again after every error: Docker may restart, too."""
     while True:
         try:

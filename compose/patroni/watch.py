@@ -13,10 +13,12 @@ import sys
 import time
 from base64 import b64decode, b64encode
 from pathlib import Path
+from typing import Any
 
 import docker
 import metrics
 import requests
+from docker.models.containers import Container
 
 FILES = Path("/etc/haop")
 SERVICE = "com.docker.compose.service"
@@ -26,7 +28,7 @@ LOG = logging.getLogger("haop")
 class Watcher:
     """Watches the nodes of one host."""
 
-    def __init__(self, settings):
+    def __init__(self, settings: dict[str, Any]) -> None:
         self.nodes = settings["nodes"]  # the names of their services
         self.project = f"com.docker.compose.project={settings['project']}"
         self.etcd = settings["etcd"]  # URLs
@@ -37,22 +39,23 @@ class Watcher:
         self.session.cert = (str(FILES / "node.crt"), str(FILES / "node.key"))
         self.session.verify = str(FILES / "ca.crt")
 
-    def run(self):
+    def run(self) -> None:
         """Look at every node, then at each that ends."""
         since = time.time()
         for container in self.docker.containers.list(all=True, filters={"label": self.project}):
             self.judge(container)
         filters = {"type": "container", "event": "die", "label": self.project}
-        for event in self.docker.events(decode=True, since=since, filters=filters):
+        # Docker takes fractions of a second; the type stubs do not know that.
+        for event in self.docker.events(decode=True, since=since, filters=filters):  # type: ignore[call-overload]
             self.judge(self.docker.containers.get(event["Actor"]["ID"]))
 
-    def judge(self, container):
+    def judge(self, container: Container) -> None:
         """Free its place if it was the leader's, and if Docker leaves it as it is."""
-        name, state = container.labels.get(SERVICE), container.attrs["State"]
+        name, state = container.labels.get(SERVICE, ""), container.attrs["State"]
         if name in self.nodes and state["Status"] == "exited" and not state["Restarting"]:
             self.free(name)
 
-    def free(self, name):
+    def free(self, name: str) -> None:
         """Delete the leader's key, if it is that node's."""
         found = self.ask("range", {"key": self.key}).get("kvs")
         if not found or b64decode(found[0]["value"]).decode() != name:
@@ -62,24 +65,26 @@ class Watcher:
         if self.ask("txn", {"compare": [same], "success": [delete]}).get("succeeded"):
             LOG.warning("the container of the leader %s has ended: its key is deleted", name)
 
-    def run_in(self, service, *command, user=""):
+    def run_in(self, service: str, *command: str, user: str = "") -> str:
         """What a command prints in the container of a service."""
-        labels = {"label": [self.project, f"{SERVICE}={service}"]}
-        return self.docker.containers.list(filters=labels)[0].exec_run(command, user=user, stderr=False).output.decode()
+        container = self.docker.containers.list(filters={"label": [self.project, f"{SERVICE}={service}"]})[0]
+        printed = container.exec_run(list(command), user=user, stderr=False).output
+        assert isinstance(printed, bytes), "only a stream is an iterator"
+        return printed.decode()
 
-    def ask(self, what, document):
+    def ask(self, what: str, document: dict[str, Any]) -> dict[str, Any]:
         """Ask the first member of etcd that answers."""
         for url in self.etcd:
             try:
                 answer = self.session.post(f"{url}/v3/kv/{what}", json=document, timeout=1)
                 answer.raise_for_status()
-                return answer.json()
+                return dict(answer.json())
             except requests.RequestException as error:
                 LOG.info("%s: %s", url, error)
         return {}
 
 
-def main():
+def main() -> None:
     """Go on after every error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # the first process of a container ignores it otherwise
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
