@@ -1,56 +1,94 @@
 """shellcheck over every script, as it is rendered where it is a template; hadolint over every Dockerfile."""
 
+import re
 import subprocess
 import sys
 import tempfile
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
-from haop.operations.render import refresh
 from haop.project import Project
+from haop.sidecars.backup import Archive
+from haop.sidecars.monitoring import Monitoring
+from haop.sidecars.offsite import Offsite
 from haop.sidecars.pooler import Pooler
 from haop.sidecars.redis import Redis
 
 ROOT = Path(__file__).parent.parent
+TEMPLATES = ROOT / "templates"
+SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(), Redis(), Monitoring())
 
 
-def rendered(folder: Path) -> list[str]:
-    """Every script of every stack that haop renders: each version on each runtime that has scripts."""
-    found = []
-    for runtime in ("compose", "local"):
-        for major in POSTGRES_VERSIONS:
-            first = NodeSpec("db1", 5432, "old" if runtime == "compose" else None)
+def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
+    """The files of `stack/` with every sidecar: on processes and in containers, of the oldest and newest version."""
+    project = initialise(folder / "shop", Wishes(runtime="compose")).project
+    with (project.root / ".env").open("a") as env:
+        env.writelines(f"{key}=unused\n" for key in Offsite.keys)
+    for runtime in ("local", "compose"):
+        for major, adopted, durability in (
+            (min(POSTGRES_VERSIONS), "old", Durability.SYNC),
+            (max(POSTGRES_VERSIONS), None, Durability.ASYNC),
+        ):
             spec = ClusterSpec(
-                name="shop", postgres=major, runtime=runtime, nodes=(first, NodeSpec("db2", 5433)),
-                durability=Durability.SYNC, parameters={},
-                sidecars={"pooler": Pooler(), **({"redis": Redis()} if runtime == "compose" else {})},
+                name="shop", postgres=major, runtime=runtime, durability=durability, parameters={},
+                nodes=(NodeSpec("db1", 5432, adopted if runtime == "compose" else None), NodeSpec("db2", 5433)),
+                sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes},
             )  # fmt: skip
-            project = initialise(folder / f"{runtime}-{major}", Wishes(runtime="compose", postgres=major)).project
-            refresh(Cluster.of(Project(project.root, spec)))
-            found += [str(path) for path in project.stack.glob("*.sh")]
-    return found
+            yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
+
+
+def rendered(folder: Path) -> list[Path]:
+    """Each rendering of a script that differs from all others, as a file.
+
+    Over several hosts the sidecars' scripts are those of Compose, and Patroni starts the servers.
+    """
+    files: dict[str, Path] = {}
+    for variant, stack in stacks(folder):
+        for name, text in stack.items():
+            if name.endswith(".sh") and text not in files:
+                files[text] = folder / variant / name
+                files[text].parent.mkdir(exist_ok=True)
+                files[text].write_text(text)
+    return list(files.values())
+
+
+def unrendered(names: Collection[str], templates: Path = TEMPLATES) -> set[str]:
+    """The templates of scripts that are neither among these scripts nor included by one of them."""
+    seen = [path for name in names if (path := templates / f"{name}.j2").exists()]
+    for path in seen:
+        seen += [templates / name for name in re.findall(r"\{%-? include ['\"](.+?)['\"]", path.read_text())]
+    return {path.name for path in templates.rglob("*.sh.j2") if path not in seen}
+
+
+def checked_in() -> list[Path]:
+    """The files that git has or would add."""
+    argv = ("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    names = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\0")
+    return [ROOT / name for name in names if (ROOT / name).is_file()]
+
+
+def is_script(path: Path) -> bool:
+    """By its suffix, or by its first line if it has none."""
+    return path.suffix == ".sh" or (not path.suffix and bool(re.match(rb"#!.*\b(ba)?sh\b", path.read_bytes())))
 
 
 def main() -> int:
-    worst = 0
-    with tempfile.TemporaryDirectory() as folder:
-        worst |= subprocess.run(("shellcheck", "--shell=sh", *rendered(Path(folder))), check=False).returncode
-    scripts = [
-        str(path)
-        for path in (
-            *ROOT.glob(".ci/*"),
-            *ROOT.glob("tests/images/*/*.sh"),
-            *ROOT.glob("tests/hosts/*.sh"),
-            *ROOT.glob("haop/docker/*.sh"),
-            *ROOT.glob("compose/web/*.sh"),
-        )
-    ]
-    worst |= subprocess.run(("shellcheck", *scripts), check=False).returncode
-    dockerfiles = [str(path) for path in ROOT.glob("*/**/Dockerfile") if ".venv" not in path.parts]
-    hadolint = str(Path(sys.executable).parent / "hadolint")
-    return worst | subprocess.run((hadolint, *dockerfiles), check=False).returncode
+    files = checked_in()
+    hadolint = Path(sys.executable).parent / "hadolint"
+    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(2) as pool:
+        scripts = rendered(Path(folder))
+        if missed := unrendered({path.name for path in scripts}):
+            sys.exit(f"not checked: {', '.join(sorted(missed))}; render it in tests/shellcheck.py")
+        commands = [
+            *(("shellcheck", "--shell=sh", path) for path in scripts),
+            ("shellcheck", *filter(is_script, files)),
+            (hadolint, *(path for path in files if path.name == "Dockerfile")),
+        ]
+        return max(pool.map(subprocess.call, commands))
 
 
 if __name__ == "__main__":
