@@ -1,1 +1,1 @@
-"""Benchmarks: each prints the medians and the ratio of both sides, measured in one run."""
+"""Benchmarks: each measures its sides in one run. figures.py keeps the figures that README.md shows."""

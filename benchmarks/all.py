@@ -1,22 +1,20 @@
-"""Every benchmark, one after the other."""
+"""`make bench`: the benchmarks of README.md that need one quiet machine, with the arguments that the page names."""
 
+import os
 import subprocess
 import sys
 
-for name in (
+for command in (
     "startup",
-    "status",
     "watch",
     "up",
-    "limit",
-    "drill",
-    "switchover",
-    "pooler",
     "compose",
-    "faults",
     "failover",
-    "guard",
-    "hang",
+    "guard 3",
+    "pooler",
+    "pooler compose",
     "django_router",
 ):
-    subprocess.run((sys.executable, "-m", f"benchmarks.{name}"), check=True)
+    runs = {"HAOP_BENCH_RUNS": "20"} if command.startswith("pooler") else {}
+    argv = (sys.executable, "-m", *f"benchmarks.{command}".split())
+    subprocess.run(argv, env={**runs, **os.environ}, check=True)

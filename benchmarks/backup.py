@@ -23,6 +23,7 @@ from pathlib import Path
 
 import psutil
 
+from benchmarks.figures import record
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP, in_turn, ratio, succeeds
 from haop.model import backups
@@ -123,12 +124,19 @@ def sides(cluster: Cluster, ask: tuple[str, ...], folder: Path) -> None:
     ):
         print(f"\n{title} backup", flush=True)
         medians = in_turn({"haop": partial(timed, ours), "Barman": partial(timed, theirs)}, RUNS)
-        ratio(title, medians["haop"], medians["Barman"], 1.1)
+        compare(title, medians)
     print("\nrestore, until a server answers", flush=True)
     medians = in_turn(
         {"haop": partial(restored, cluster), "Barman": partial(recovered, cluster, ask, folder / "recovered")}, RUNS
     )
-    ratio("restore", medians["haop"], medians["Barman"], 1.1)
+    compare("restore", medians)
+
+
+def compare(title: str, medians: Mapping[str, float]) -> None:
+    """Print the ratio, and record both sides."""
+    ratio(title, medians["haop"], medians["Barman"], 1.1)
+    for side, seconds in medians.items():
+        record("backup", side, {title: seconds})
 
 
 def timed(argv: tuple[str, ...]) -> float:
@@ -229,6 +237,8 @@ def load(cluster: Cluster, ask: tuple[str, ...], home: Path, run: Callable[[], s
     for name, found in rates.items():
         less = 100 * (1 - medians[name] / medians["without"])
         print(f"  {name}: {medians[name]:.0f} [{min(found):.0f} to {max(found):.0f}], {less:.1f} % less")
+        if name != "without":
+            record("backup", name, {"archiving": less})
     print("  aim: at most 3 % less")
 
 

@@ -5,6 +5,7 @@ import subprocess
 import textwrap
 from pathlib import Path
 
+from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, wall
 from haop.waiting import wait_until
 from tests import support
@@ -22,6 +23,7 @@ def main() -> None:
         })  # fmt: skip
         ours, theirs = found.values()
         ratio("haop up / docker compose up --wait", ours, theirs, 1.3)
+        record("footprint", "compose", {"up": ours, "by-hand": theirs})
 
 
 def make(root: Path) -> None:

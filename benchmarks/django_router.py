@@ -12,6 +12,7 @@ writer on the application, one client that writes to the database itself; the pr
 
 import http.client
 import json
+import math
 import os
 import statistics
 import subprocess
@@ -26,6 +27,7 @@ from urllib.parse import urlsplit
 
 import psycopg
 
+from benchmarks.figures import record
 from benchmarks.timing import RUNS
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import open_connection
@@ -111,6 +113,7 @@ def request_rate(cluster: Cluster) -> None:
     for name, values in taken.items():
         spread = f"[{min(values):.0f} to {max(values):.0f}], {len(values)} runs"
         print(f"  {name:8} {statistics.median(values):6.0f}/s {spread}", flush=True)
+        record("django", name, {"rate": statistics.median(values)})
     pairs = [ours / theirs for ours, theirs in zip(taken["kit"], taken["plain"], strict=True)]
     ratio = statistics.median(pairs)
     print(
@@ -198,6 +201,13 @@ def outages(cluster: Cluster, repetitions: int) -> None:
         failed, asked = sum(run.failed for run in runs), sum(run.asked for run in runs)
         slowest, late = max(run.slowest for run in runs), ", ".join(map(behind, runs))
         print(f"  {name:8} {failed} of {asked} pages failed, slowest {slowest:.2f} s; saves after the database: {late}")
+        # What did not happen while it was watched counts as infinite, so that no older figure stays in its place.
+        normal = max(math.inf if run.p99_back is None else run.p99_back for run in runs)
+        later = [
+            math.inf if None in {run.database, run.application} else run.application - run.database for run in runs
+        ]
+        cells = {"failed": (failed, asked), "slowest": (slowest, normal), "writes": (min(later), max(later))}
+        record("django", name, cells)
 
 
 def told(run: Outage) -> str:

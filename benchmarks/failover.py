@@ -34,7 +34,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks import gaps, side
-from benchmarks.failover_table import Run, tell
+from benchmarks.failover_table import Run, record_figures, tell
 from benchmarks.haop_side import MAJOR, haop_side
 from benchmarks.peer_pgaf import pgaf_side
 from benchmarks.peers import patroni_side, repmgr_side
@@ -93,6 +93,7 @@ def main() -> None:
             given_up.append(f"{name} after {len(found)} of {len(cells)} repetitions")
         runs += found
     tell(runs)
+    record_figures(runs)
     print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {asked.runs} repetitions of each cell")
     if given_up:
         raise SystemExit(f"given up: {', '.join(given_up)}")

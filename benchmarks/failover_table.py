@@ -1,4 +1,4 @@
-"""The outcome of `failover.py` as tables for a page."""
+"""The outcome of `failover.py` as tables to read, and as figures for README.md."""
 
 import platform
 import statistics
@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import psutil
 
+from benchmarks.figures import TABLES, Cell, record
 from benchmarks.gaps import Seen
 from benchmarks.haop_side import MAJOR
 from haop import process
@@ -84,6 +85,35 @@ def tell(runs: Sequence[Run]) -> None:
         if each.failed:
             print(f"- {each.side}, {each.cell}: {each.failed}")
     _accounts(of)
+
+
+def record_figures(runs: Sequence[Run]) -> None:
+    """The figures of each side that README.md shows; a cell that did not run keeps its figure."""
+    for name in dict.fromkeys(run.side for run in runs):
+        found = _figures([run for run in runs if run.side == name])
+        for table in ("failover", "saturated"):
+            cells = {row: cell for row, cell in found.items() if row in TABLES[table].rows}
+            record(table, name, cells, saturated=table == "saturated")
+
+
+def _figures(runs: Sequence[Run]) -> dict[str, Cell]:
+    done = [run for run in runs if run.seen]
+    seconds = {
+        cell: [run.seen.write_gap for run in _runs(done, {cell})] for cell in ("switchover", "kill", "cut", "hang")
+    }
+    seconds |= {
+        "command": [run.command for run in _runs(done, {"switchover"})],
+        "reads": [run.seen.read_gap for run in _runs(done, {"switchover", "kill", "cut"})],
+        "reads-hang": [run.seen.read_gap for run in _runs(done, {"hang"})],
+        "redundancy": [run.redundant for run in _runs(done, {"kill", "cut"})],
+    }
+    figures: dict[str, Cell] = {row: (statistics.median(each), max(each)) for row, each in seconds.items() if each}
+    counted = {"lost": done, **{f"lost-{cell}": _runs(done, {cell}) for cell in ("kill", "cut", "hang")}}
+    for row, those in counted.items():
+        if those:
+            lost = sum(run.seen.lost_late if run.cell == "hang" else run.seen.lost for run in those)
+            figures[row] = (lost, sum(run.seen.acknowledged for run in those))
+    return {**figures, "failed": (len(runs) - len(done), len(runs))}
 
 
 def machine(runs: Iterable[Run]) -> str:

@@ -12,6 +12,7 @@ from typing import NamedTuple, TypeVar
 
 import psutil
 
+from benchmarks.figures import record
 from benchmarks.haop_side import FAILOVER, MAJOR, RUNTIMES, HaopSide, haop_side
 from benchmarks.pgbench import pgbench
 from haop.control import guarding
@@ -56,6 +57,9 @@ def watch_idle(side: HaopSide, seconds: float) -> None:
     time.sleep(SETTLE_SECONDS)
     idle, _ = observed(side, lambda: time.sleep(seconds))
     show(side, "idle", idle, met=idle.cpu_percent < CPU_PERCENT)
+    runtime = side.cluster.project.spec.runtime
+    record("footprint", runtime, {"guard": (idle.cpu_percent, idle.memory_mib)})
+    record("footprint", runtime, {"false-saturated": idle.failovers}, saturated=True)
 
 
 def watch_busy(side: HaopSide, seconds: float) -> None:
@@ -65,6 +69,7 @@ def watch_busy(side: HaopSide, seconds: float) -> None:
     loaded, said = observed(side, lambda: bench(side, *load, seconds=seconds))
     rate = next(float(line.split()[2]) for line in said.splitlines() if line.startswith("tps"))
     show(side, f"pgbench, {rate:.0f} transactions a second", loaded, met=True)
+    record("footprint", side.cluster.project.spec.runtime, {"false": loaded.failovers})
 
 
 def observed(side: HaopSide, meanwhile: Callable[[], T]) -> tuple[Cost, T]:

@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from benchmarks.figures import TABLES, record
 from benchmarks.timing import HAOP
 from haop.engines.base import SETTLED_SECONDS
 from haop.engines.patroni.services import ETCD_IMAGE
@@ -98,8 +99,18 @@ def table(results: Sequence[dict[str, Any]]) -> None:
             spans = " | ".join(span([each["writes"] for each in side]) for side in both)
             lost = sum(each["lost"] for side in both for each in side)
             print(f"| `{fault}` | {spans} | {span([each['redundancy'] for each in both[0]])} | {lost} |")
+            if fault in TABLES["hosts"].rows:
+                record_figures(fault, *both)
     for each in cells[CUT, ASYNC]:
         print(f"\n`{CUT}` with durability async: {each['lost']} of {each['acknowledged']} acknowledged writes lost")
+
+
+def record_figures(fault: str, watched: Sequence[dict[str, Any]], alone: Sequence[dict[str, Any]]) -> None:
+    """A row of README.md."""
+    columns = {"watcher": (watched, "writes"), "alone": (alone, "writes"), "redundancy": (watched, "redundancy")}
+    for column, (results, key) in columns.items():
+        seconds = [each[key] for each in results]
+        record("hosts", column, {fault: (statistics.median(seconds), min(seconds), max(seconds))})
 
 
 def span(figures: Sequence[float]) -> str:

@@ -3,6 +3,7 @@
 import tempfile
 from pathlib import Path
 
+from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, succeeds, wall
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.operations.up import up
@@ -33,7 +34,8 @@ def main() -> None:
         names = [host.option for host in machines]
         cluster = support.make_project(folder / "hosts", runtime="hosts", nodes=3, hosts=names, durability="sync")
         root = cluster.project.root
-        print(f"  haop up, from nothing to three nodes: {wall((HAOP, '-C', str(root), 'up', '--yes')):.1f} s")
+        up_seconds = wall((HAOP, "-C", str(root), "up", "--yes"))
+        print(f"  haop up, from nothing to three nodes: {up_seconds:.1f} s")
         one = support.make_project(folder / "one", runtime="compose", nodes=3)
         with support.running(one):
             up(one, support.Quiet())
@@ -48,6 +50,7 @@ def main() -> None:
             machines[2].power_off()
             found |= in_turn({"haop status, one host dead": lambda: status(root)}, runs=5)
     ours, connecting, today, slowest, dead = found.values()
+    record("footprint", "hosts", {"up": up_seconds, "status": ours})
     ratio("three hosts / one machine and the slowest host's answer", ours, today + slowest, 1.2)
     print(f"  connecting adds {connecting - ours:.2f} s; a dead host adds {dead - ours:.2f} s")
 

@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from benchmarks.figures import SATURATED
 from haop import process
 
 _BUSY = "while :; do :; done"
@@ -41,6 +42,6 @@ def saturated() -> Iterator[None]:
 
 if __name__ == "__main__":
     with saturated():
-        code = subprocess.call(sys.argv[1:])
+        code = subprocess.call(sys.argv[1:], env={**os.environ, SATURATED: "1"})
         print(f"beside a load of {os.getloadavg()[0]:.0f} on {os.cpu_count()} cores")
     sys.exit(code)

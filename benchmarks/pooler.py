@@ -20,6 +20,7 @@ from pathlib import Path
 
 import psutil
 
+from benchmarks.figures import record
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP, RUNS, succeeds
 from haop.errors import HaopError
@@ -33,7 +34,7 @@ from tests.guard.conftest import await_primary, await_watching, await_whole
 from tests.pooler.support import answers, await_writes, clients, pooled, through
 
 _CLIENTS = 20
-_DEFAULTS = "PgBouncer's defaults"
+_DEFAULTS = "defaults"
 
 
 def main(runtime: str) -> None:
@@ -42,11 +43,11 @@ def main(runtime: str) -> None:
     with pooled(runtime, guard=True) as shop, ExitStack() as until:
         await_watching(shop)
         direct = dsn.libpq(dsn.target(shop, read=False, network=False, show_password=True))
-        sides = {"through the pooler": through(shop), "direct, a list of hosts": direct}
+        sides = {"pooler": through(shop), "direct": direct}
         if runtime == "local":
             sides[_DEFAULTS] = until.enter_context(defaults(shop))
-        compare("planned switchover", shop, sides, partial(switch, shop))
-        compare("killed primary", shop, sides, partial(kill, shop))
+        compare("switchover", shop, sides, partial(switch, shop))
+        compare("kill", shop, sides, partial(kill, shop))
         if runtime == "local":
             with_pgbench(shop)
 
@@ -68,6 +69,8 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
         errors, longest = [each for each, _ in runs], [each for _, each in runs]
         print(f"  {name:24} {statistics.median(errors):5.0f} errors [{min(errors)} to {max(errors)}], "
               f"{statistics.median(longest):.2f} s [{min(longest):.2f} to {max(longest):.2f}]", flush=True)  # fmt: skip
+        cell = (statistics.median(errors), statistics.median(longest), max(longest))
+        record("pooler", name, {f"{title}-{shop.project.spec.runtime}": cell})
 
 
 def await_ready(shop: Cluster) -> None:

@@ -4,6 +4,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from benchmarks.figures import record
 from benchmarks.peer_patroni import same_python
 from benchmarks.timing import HAOP, in_turn, ratio, succeeds, wall
 
@@ -23,6 +24,7 @@ def main() -> None:
         })  # fmt: skip
     ratio("haop --version / patronictl --help", found["haop --version"], found["patronictl --help"], 1 / 3)
     ratio("haop --help / patronictl --help", found["haop --help"], found["patronictl --help"], 1 / 3)
+    record("footprint", "local", {"version": (found["haop --version"], found["patronictl --help"])})
 
 
 if __name__ == "__main__":

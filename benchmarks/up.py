@@ -5,6 +5,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, wall
 from haop.postgres.binaries import Installation, installations
 from haop.rights import RunAs
@@ -23,6 +24,7 @@ def main() -> None:
         })  # fmt: skip
     ours, theirs = found.values()
     ratio("haop up / bare commands", ours, theirs, 1.5)
+    record("footprint", "local", {"up": ours, "by-hand": theirs})
 
 
 def haop_up(root: Path, system: Installation) -> float:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import psutil
 
+from benchmarks.figures import record
 from benchmarks.haop_side import RUNTIMES, haop_side
 from benchmarks.timing import HAOP, in_turn, succeeds, wall
 from tests import support
@@ -33,8 +34,9 @@ def main() -> None:
                     programs["docker compose ps"] = ("docker", "compose", *stack, "ps")
                 for argv in programs.values():
                     succeeds(argv)
-                in_turn({name: partial(wall, argv) for name, argv in programs.items()})
+                found = in_turn({name: partial(wall, argv) for name, argv in programs.items()})
                 percent = watched(root)
+                record("footprint", runtime, {"status": found["haop status"], "screen": percent})
                 word = "met" if percent < CPU_PERCENT else "MISSED"
                 print(f"  haop status --watch: {percent:.1f} % of a core (under {CPU_PERCENT:g}: {word})", flush=True)
 

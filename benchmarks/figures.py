@@ -1,0 +1,148 @@
+"""The figures of README.md: benchmarks record them in figures.json, and this writes the page's tables from that file.
+
+Run it after a change to a label, or to figures.json: python -m benchmarks.figures
+"""
+
+import json
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+FIGURES = Path(__file__).with_suffix(".json")
+PAGE = Path(__file__).with_name("README.md")
+SATURATED = "HAOP_BENCH_SATURATED"  # a variable that benchmarks.load sets
+
+Cell = float | Sequence[float]  # as many numbers as the format of its row has fields
+
+
+class Table(NamedTuple):
+    """The layout of a table. Columns and rows have the keys of figures.json."""
+
+    corner: str
+    columns: Mapping[str, str]  # headings
+    rows: Mapping[str, tuple[str, str]]  # label, and the format of each cell
+
+
+_SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
+_SIDES = {
+    "haop, local processes": "haop, processes", "haop, Compose": "haop, Compose", "repmgr tuned": "repmgr",
+    "pg_auto_failover aggressive": "pg_auto_failover", "Patroni fastest": "Patroni",
+}  # fmt: skip
+_FAILOVER = {
+    "switchover": ("write gap: planned switchover", _SECONDS),
+    "kill": ("write gap: SIGKILL", _SECONDS),
+    "cut": ("write gap: SIGKILL, replication cut a second before", _SECONDS),
+    "hang": ("write gap: processes stopped, and resumed later", _SECONDS),
+    "command": ("the whole switchover command", "{:.1f} ({:.1f})"),
+    "reads": ("read gap, any node: switchover, SIGKILL", _SECONDS),
+    "reads-hang": ("read gap, any node: processes stopped", _SECONDS),
+    "redundancy": ("a standby streams again after SIGKILL", "{:.1f} ({:.1f})"),
+    "lost-kill": ("acknowledged writes lost: SIGKILL", _SHARE),
+    "lost-cut": ("the same: replication cut before", _SHARE),
+    "lost-hang": ("the same: acknowledged by the resumed primary", _SHARE),
+    "failed": ("repetitions that failed, and are in no figure", _SHARE),
+}
+_FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
+_POOLED = "{:,.0f} errors, {:.2f} s ({:.2f})"
+TABLES = {
+    "failover": Table("seconds: median (slowest)", _SIDES, _FAILOVER),
+    "saturated": Table(
+        "seconds: median (slowest)",
+        _SIDES,
+        {
+            **{key: _FAILOVER[key] for key in ("switchover", "kill", "hang", "command", "reads")},
+            "redundancy": (_FAILOVER["redundancy"][0], "{:.0f} ({:.0f})"),
+            "lost": ("acknowledged writes lost, all faults", _SHARE),
+            "failed": _FAILOVER["failed"],
+        },
+    ),
+    "hosts": Table(
+        "seconds: median (range)",
+        {"watcher": "write gap", "alone": "the same, Patroni alone", "redundancy": "every standby streams again"},
+        {fault: (f"`{fault}`", _RANGE) for fault in _FAULTS},
+    ),
+    "pooler": Table(
+        "median (slowest)",
+        {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},
+        {
+            "switchover-local": ("planned switchover, processes", _POOLED),
+            "kill-local": ("killed primary, processes", _POOLED),
+            "switchover-compose": ("planned switchover, Compose", _POOLED),
+            "kill-compose": ("killed primary, Compose", _POOLED),
+        },
+    ),
+    "django": Table(
+        "",
+        {"kit": "haop's kit", "multidb": "django-multidb-router 0.11", "plain": "Django's backend, all hosts"},
+        {
+            "rate": ("requests a second, no failure", "{:,.0f}"),
+            "failed": ("GET pages that failed", _SHARE),
+            "slowest": ("slowest page; p99 is normal again after", "{:.2f} s; {:.2f} s"),
+            "writes": ("first write, later than the database's first", "{:.2f} to {:.2f} s"),
+        },
+    ),
+    "backup": Table(
+        "medians",
+        {"haop": "haop", "Barman": "Barman 3.19"},
+        {
+            "full": ("full backup", "{:.1f} s"),
+            "incremental": ("incremental backup", "{:.1f} s"),
+            "restore": ("restore, until a server answers", "{:.1f} s"),
+            "archiving": ("throughput that archiving costs a saturating pgbench", "{:.1f} %"),
+        },
+    ),
+    "footprint": Table(
+        "medians (script)",
+        {"local": "processes", "compose": "Compose", "hosts": "three hosts"},
+        {
+            "version": ("`haop --version`; `patronictl --help` (`startup`)", "{:.2f} s; {:.2f} s"),
+            "up": ("`haop up` of a new cluster, images present (`up`, `compose`, `hosts_status`)", "{:.3g} s"),
+            "by-hand": ("the same by hand, without roles, TLS and verification (`up`, `compose`)", "{:.3g} s"),
+            "status": ("`haop status` (`watch`, `hosts_status`)", "{:.2f} s"),
+            "screen": ("`haop status --watch`, of a core (`watch`)", "{:.1f} %"),
+            "guard": ("the idle guard: of a core; memory; one run (`guard 3`)", "{:.2f} %; {:.0f} MiB"),
+            "false": ("false failovers in 3 minutes of pgbench (`guard 3`)", "{}"),
+            "false-saturated": ("the same in 10 minutes on a saturated machine (`guard 10 --idle`)", "{}"),
+        },
+    ),
+}
+
+
+def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: bool = False) -> None:
+    """Replace figures of one column, in figures.json and in the page.
+
+    A figure is recorded only on the kind of machine that its table describes: a saturated one, or a quiet one.
+    """
+    if saturated != (SATURATED in os.environ):
+        return
+    figures = json.loads(FIGURES.read_text())
+    for row, cell in cells.items():
+        if row not in TABLES[table].rows or column not in TABLES[table].columns:
+            raise KeyError(f"the table {table} has no cell for {row}, {column}")
+        figures[table][row][column] = [round(each, 4) for each in (cell if isinstance(cell, Sequence) else [cell])]
+    # One line for each cell, so that a diff shows the figures that changed.
+    text = re.sub(r"\[[^]]*]", lambda cell: json.dumps(json.loads(cell[0])), json.dumps(figures, indent=2))
+    FIGURES.write_text(text + "\n")
+    PAGE.write_text(page())
+
+
+def page() -> str:
+    """README.md, with each table written anew; a comment in the first cell of a table has its name."""
+    figures = json.loads(FIGURES.read_text())
+    tables = re.compile(r"^\| <!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
+    return tables.sub(lambda found: _markdown(found[1], figures[found[1]]), PAGE.read_text())
+
+
+def _markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
+    corner, columns, rows = TABLES[name]
+    lines = [[f"<!-- {name} -->{corner}", *columns.values()], ["---"] * (len(columns) + 1)]
+    for row, (label, form) in rows.items():
+        cells = figures[row]
+        lines.append([label, *(form.format(*cells[column]) if column in cells else "–" for column in columns)])
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page())
