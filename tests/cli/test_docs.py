@@ -2,6 +2,7 @@
 
 import ast
 import builtins
+import json
 import re
 import runpy
 import shlex
@@ -15,15 +16,35 @@ import pytest
 import typer
 import typer.main
 
+from benchmarks import figures
 from haop.cli.app import app
+from tests import shellcheck
+
+pytestmark = pytest.mark.quick
+
+pytestmark = pytest.mark.quick
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 # Of the source code: what these name is in the checkout, but for what is in a project's folder or in .venv.
 OF_THE_CODE = [DOCS / "architecture.md", ROOT / "CONTRIBUTING.md"]
 ELSEWHERE = ("haop.toml", "stack/", ".haop/", ".venv/")
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), figures.PAGE, *sorted(DOCS.rglob("*.md"))]
 IDS = [str(page.relative_to(ROOT)) for page in PAGES]
+
+CALL = re.compile(r"(?<!pipx inject )\bhaop ([^\n;,:()`&|\"]*)")
+TRANSLATIONS = json.loads((DOCS / "es" / "sources.json").read_text())
+
+# The project has published no repository, no site, no image and no package: a stranger may own each of these names.
+UNPUBLISHED = re.compile(
+    r"(github\.com|gitlab\.com|docker\.io|ghcr\.io|pypi\.org/project)[/:]haop\b"
+    r"|(?<![\w.])haop\.((readthedocs\.|github\.)?io|org|com|dev)\b"
+    r"|\b(pipx?|pip3|uv tool|uv) (install|add|run)( -\S+)* ['\"]?haop(-django)?(?![\w./-])"
+)
+_HASH = r"(?<![\w/.-])(?=\d*[a-f])(?=[a-f]*\d)[0-9a-f]{7,40}(?![\w-])"
+_MONTHS = "January|February|March|April|May|June|July|August|September|October|November|December"
+# 2026-01-31 is the date of all examples.
+HISTORY = re.compile(rf"{_HASH}|\b(?!2026-01-31)20\d\d-\d\d-\d\d\b|\b({_MONTHS}) 20\d\d\b")
 
 # Where a judgement has its code: these keywords, the first word to these functions, and in rules that are tuples of
 # (whether it is so, code, message, hint) the second.
@@ -41,7 +62,7 @@ VERBS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("name", ["commands", "messages"])
+@pytest.mark.parametrize("name", ["commands", "metrics"])
 def test_a_generated_page_says_what_the_code_says(name: str) -> None:
     """But for where lines are broken, which is a library's choice."""
     written = runpy.run_path(str(DOCS / f"{name}.py"))
@@ -76,6 +97,76 @@ def test_every_link_of_a_page_leads_somewhere(page: Path) -> None:
         assert not heading or heading in anchors(file), target
 
 
+def test_the_benchmark_tables_have_the_recorded_figures() -> None:
+    text = figures.PAGE.read_text()
+    assert text == figures.page(), "run: .venv/bin/python -m benchmarks.figures"
+    assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
+    assert len(text.splitlines()) <= 150
+
+
+def test_the_readme_repeats_the_recorded_failover_figures() -> None:
+    kill = json.loads(figures.FIGURES.read_text())["failover"]["kill"]
+    (local, _), (compose, _) = kill["haop, local processes"], kill["haop, Compose"]
+    assert f"{local:.2f} s (local processes) or {compose:.2f} s (Docker Compose)" in (ROOT / "README.md").read_text()
+
+
+def test_a_benchmark_records_a_figure_only_for_its_kind_of_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("FIGURES", "PAGE"):
+        (tmp_path / name).write_text(getattr(figures, name).read_text())
+        monkeypatch.setattr(figures, name, tmp_path / name)
+    before = figures.FIGURES.read_text().splitlines()
+    figures.record("backup", "haop", {"full": 123.44})
+    monkeypatch.setenv(figures.SATURATED, "1")
+    figures.record("backup", "haop", {"full": 999})
+    assert "| full backup | 123.4 s |" in figures.PAGE.read_text()
+    after = figures.FIGURES.read_text().splitlines()
+    assert [new.strip() for old, new in zip(before, after, strict=True) if old != new] == ['"haop": [123.44],']
+
+
+@pytest.mark.parametrize("name", sorted(page.name for page in (DOCS / "es").glob("*.md")))
+def test_a_translation_follows_the_current_english_page(name: str) -> None:
+    english, spanish = (DOCS / TRANSLATIONS[name]["english"]).read_text(), (DOCS / "es" / name).read_text()
+    digest = runpy.run_path(str(DOCS / "translations.py"))["digest"](english)
+    remedy = f"update docs/es/{name}, then run: .venv/bin/python docs/translations.py docs/es/{name}"
+    assert digest == TRANSLATIONS[name]["sha256"], remedy
+    for part in ("\n## ", "\n```", "\n|"):
+        assert spanish.count(part) >= english.count(part), "a section, an example or a row of a table is missing"
+
+
+def test_no_file_names_an_unpublished_address_or_package() -> None:
+    # tests/releases has what earlier releases wrote.
+    files = [path for path in shellcheck.checked_in() if path != Path(__file__) and "releases" not in path.parts]
+    assert ROOT / "templates" / "alerts.yml" in files
+    found = {str(path): match[0] for path in files if (match := UNPUBLISHED.search(path.read_text(errors="replace")))}
+    assert not found
+
+
+@pytest.mark.parametrize(
+    "text", ["https://github.com/haop/haop", "pip install 'haop[notify]'", "pip install -U haop-django"]
+)
+def test_an_unpublished_address_is_found(text: str) -> None:
+    assert UNPUBLISHED.search(text)
+
+
+def test_no_page_has_a_commit_hash_or_a_date() -> None:
+    """Except docs/compatibility.md, which names the commit with which each stored format begins."""
+    pages = [path for path in shellcheck.checked_in() if path.suffix == ".md" and path != DOCS / "compatibility.md"]
+    assert figures.PAGE in pages
+    assert not {str(page): match[0] for page in pages if (match := HISTORY.search(page.read_text()))}
+
+
+@pytest.mark.parametrize("text", ["commit fc1f6fd,", "(`53670ee`)", "Run of 2026-11-24", "of late November 2026"])
+def test_a_commit_hash_or_a_date_is_found(text: str) -> None:
+    assert HISTORY.search(text)
+
+
+def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
+    scripts = {path.name.removesuffix(".j2") for path in shellcheck.TEMPLATES.glob("*.sh.j2")}
+    assert shellcheck.unrendered(scripts - {"offsite.sh", "common.sh"}) == {"offsite.sh.j2"}, "others include common.sh"
+
+
 @pytest.mark.parametrize("page", OF_THE_CODE, ids=lambda page: page.name)
 def test_what_a_page_names_of_the_code_is_there(page: Path) -> None:
     text = page.read_text()
@@ -101,7 +192,7 @@ def test_the_architecture_names_every_room() -> None:
 def test_every_command_in_a_hint_or_a_message_exists_with_its_options() -> None:
     files = [*(ROOT / "haop").rglob("*.py"), *(ROOT / "templates").iterdir()]
     told = {(path.relative_to(ROOT), text) for path in files for text in messages(path)}
-    found = {(path, call) for path, text in told for call in re.findall(r"\bhaop ([^\n;,:()`&|\"]*)", text)}
+    found = {(path, call) for path, text in told for call in CALL.findall(text)}
     assert len(found) > 100, "it does find them"
     wrong = [f"{path}: haop {call}: {why}" for path, call in sorted(found) if (why := complaint(call.split()))]
     assert not wrong, "\n".join(wrong)
