@@ -3,6 +3,7 @@
 One cluster for each runtime goes through all of it: synchronous as processes, asynchronous as containers.
 """
 
+import json
 import random
 import signal
 import subprocess
@@ -30,10 +31,23 @@ from haop.process import run
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, only_local
+from tests.failure_points import Timer, interrupt
 from tests.support import Quiet
 
 CONTENT = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders"
 SCHEMA = "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'"
+_RUN = "haop.drills.run.DrillRun"
+LAST = "before haop.control.intent.clear"
+# The drill, and where it is killed.
+POINTS = {
+    "table_created": ("kill", f"before {_RUN}.warm_up"),
+    "fault_recorded": ("kill", "before haop.drills.stage.Stage.strike"),
+    "primary_killed": ("kill", f"before {_RUN}.react"),
+    "primary_paused": ("pause", f"before {_RUN}.react"),
+    "primary_fenced": ("kill", "before haop.engines.streaming.members.Members.promote"),
+    "standby_promoted": ("kill", f"after {_RUN}.react"),
+    "table_dropped": ("kill", LAST),
+}
 
 
 @dataclass
@@ -47,18 +61,23 @@ class Shop:
     def drills(self) -> list[str]:
         return [name for name, drill in drills().items() if not drill.obstacle(self.cluster)]
 
+    def command(self, *arguments):
+        return ("-C", str(self.cluster.project.root), "drill", *arguments, "--yes")
+
     def begin(self, *arguments: str) -> subprocess.Popen[str]:
-        argv = [sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), "drill", *arguments, "--yes"]
+        argv = [sys.executable, "-m", "haop", *self.command(*arguments)]
         return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def length(self, fault: str) -> float:
         """How long a drill takes that nobody interrupts, in seconds."""
         if fault not in self.lengths:
             begun = time.monotonic()
-            process = self.begin("run", fault)
+            process = self.begin("run", fault, "--json")
             said = process.communicate(timeout=120)
             self.lengths[fault] = time.monotonic() - begun
-            assert process.returncode in {0, 3}, said  # asynchronous, the last writes may be lost: the clients' own
+            lost = json.loads(said[0])["lost"]
+            assert not (lost and self.cluster.project.spec.synchronous), said
+            assert process.returncode == (3 if lost else 0), said
             assert intent.read(self.cluster.project) is None, said
         return self.lengths[fault]
 
@@ -122,19 +141,23 @@ def shop(runtime: str) -> Iterator[Shop]:
         yield Shop(cluster)
 
 
+@pytest.mark.parametrize("point", POINTS)
+def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
+    fault, at = POINTS[point]
+    content = shop.order()
+    interrupt(shop.command("run", fault), at)
+    assert intent.read(shop.cluster.project).is_drill
+    shop.heal()
+    shop.assert_whole(content)
+
+
+@pytest.mark.soak
 @pytest.mark.repeated(30)
 def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repetition: int) -> None:
-    randomly = random.Random(random.random() + repetition)
     fault = shop.drills[(SEED + repetition) % len(shop.drills)]  # thirty of them have each drill
-    instant = randomly.random() * shop.length(fault)
-    content, begun = shop.order(), time.monotonic()
-    process = shop.begin("run", fault)
-    time.sleep(max(0.0, instant - (time.monotonic() - begun)))
-    process.kill()
-    process.communicate(timeout=30)
-    print(
-        f"{fault}: killed after {instant:.2f} of {shop.length(fault):.2f} s; open: {intent.read(shop.cluster.project)}"
-    )
+    instant = Timer(random.Random(f"{SEED} {repetition}").random() * shop.length(fault))
+    content = shop.order()
+    interrupt(shop.command("run", fault), LAST, sooner=instant)
     shop.heal()
     shop.assert_whole(content)
 
@@ -143,17 +166,10 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
 def test_a_drill_that_is_told_to_end_says_how_to_heal(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
     content = shop.order()  # the one that is undone when the drill ends, not when it is healed
-    process = shop.begin("failover", "--fault", fault)
-    wait_until(lambda: _open(shop, broken=True), deadline=30, waiting_for="the fault", pause=0.005)
-    process.send_signal(ending)
-    said = process.communicate(timeout=60)[1]
-    if ending is signal.SIGINT:
-        assert process.returncode == 130
-        assert "repair the cluster: haop drill heal" in said
-        services = [node.service for node in shop.cluster.engine.observe().nodes]
-        assert not any(
-            service.state is State.PAUSED or Problem.CUT_OFF in (service.remark or "") for service in services
-        )
+    said = interrupt(shop.command("failover", "--fault", fault), f"before {_RUN}.react", number=ending)
+    assert "repair the cluster: haop drill heal" in said
+    services = [node.service for node in shop.cluster.engine.observe().nodes]
+    assert not any(service.state is State.PAUSED or Problem.CUT_OFF in (service.remark or "") for service in services)
     found = {finding.code: finding for finding in status.observe(shop.cluster).findings}
     assert f"drill failover {fault} of " in found["interrupted"].message
     assert found["interrupted"].hint == "repair the cluster: haop drill heal"
@@ -192,12 +208,7 @@ def test_what_begins_to_break_breaks_before_it_is_mended(
 
 def test_a_drill_that_is_interrupted_before_anything_is_broken_leaves_nothing(shop: Shop) -> None:
     content, primary = shop.order(), support.primary_of(shop.cluster)
-    process = shop.begin("failover")
-    made = lambda: _open(shop) and support.sql(shop.cluster, primary, SCHEMA, database="shop")  # noqa: E731
-    wait_until(made, deadline=30, waiting_for="the schema", pause=0.005)
-    process.send_signal(signal.SIGINT)
-    said = process.communicate(timeout=60)[1]
-    assert process.returncode == 130
+    said = interrupt(shop.command("failover"), f"before {_RUN}.warm_up", number=signal.SIGINT)
     assert "haop drill heal" not in said
     assert support.primary_of(shop.cluster) == primary
     gone = lambda: not support.sql(shop.cluster, support.standby_of(shop.cluster), SCHEMA, database="shop")  # noqa: E731
@@ -205,20 +216,29 @@ def test_a_drill_that_is_interrupted_before_anything_is_broken_leaves_nothing(sh
     shop.assert_whole(content)
 
 
-def test_a_heal_that_is_killed_is_completed_by_the_next(shop: Shop) -> None:
+@pytest.mark.parametrize(
+    "at", ["after recover from", "before set up roles", "before haop.operations.heal.finish"],
+    ids=["recovered", "primary_started", "table_left"],
+)  # fmt: skip
+def test_a_heal_that_is_killed_is_completed_by_the_next(shop, at):
+    kill_drill_and_heal(shop, at)
+
+
+@pytest.mark.soak
+def test_a_heal_that_is_killed_at_a_random_instant_is_completed_by_the_next(shop):
+    kill_drill_and_heal(shop, LAST, Timer(random.Random(SEED).uniform(0, 2)))
+
+
+def kill_drill_and_heal(shop, at, sooner=None):
     content = shop.order()
-    process = shop.begin("failover")
-    wait_until(lambda: _open(shop, broken=True), deadline=30, waiting_for="the fault", pause=0.005)
-    process.kill()
-    process.communicate(timeout=30)
-    healing = shop.begin("heal")
-    time.sleep(random.random() * 2)
-    healing.kill()
-    healing.communicate(timeout=30)
+    interrupt(shop.command("failover"), f"before {_RUN}.react")
+    interrupt(shop.command("heal"), at, sooner=sooner)
+    assert intent.read(shop.cluster.project).is_drill
     shop.heal()
     shop.assert_whole(content)
 
 
+@pytest.mark.core
 def test_what_is_open_is_healed_first_and_only_after_asking(shop: Shop) -> None:
     content, cluster = shop.order(), shop.cluster
     old = support.primary_of(cluster)
@@ -253,8 +273,3 @@ def test_a_standby_that_was_not_told_of_the_new_primary_follows_it_once_healed(
         assert [node.name for node in found.standbys if not found.streams(node.name)], "the third follows nobody"
         assert up(cluster, Quiet()).health is Health.HEALTHY
         assert support.primary_of(cluster) != "db1"
-
-
-def _open(shop: Shop, *, broken: bool = False) -> bool:
-    record = intent.read(shop.cluster.project)
-    return record is not None and (not broken or record.fault is not None)

@@ -1,0 +1,137 @@
+"""Runs a haop command that sends itself a signal at a named point, and proves that it got there.
+
+A point is "before NAME" or "after NAME". NAME is the dotted path of a function of haop, or a regular expression for
+the beginning of a step's title. "during FUNCTION" is the moment at which that function reports progress to the callback
+that it was given. The first time that the command gets to a point counts.
+"""
+
+import json
+import os
+import pkgutil
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+from unittest.mock import patch
+
+from haop.waiting import wait_until
+
+START = "start"  # the point at which the command begins
+VERIFIED = "after verify: every standby"  # the last step of every command that starts a cluster
+_STEP = "haop.cli.steps.Steps.step"
+_SECONDS = 240
+
+
+class Timer(NamedTuple):
+    """An instant, so many seconds after a point."""
+
+    seconds: float
+    since: str = START
+
+    def __str__(self):
+        return f"{self.seconds:.2f} s after '{self.since}'"
+
+
+def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
+    """Run haop until the signal has ended it at that point; returns its output.
+
+    With `sooner`, a `Timer`, the signal comes at that instant, and at the point at the latest: a random instant
+    cannot miss the end of the command.
+    """
+    with _begun(arguments, at, number, sooner) as (process, reached):
+        output, _ = process.communicate(timeout=_SECONDS)
+        assert reached(), f"haop ended with {process.returncode} and never got to '{at}':\n{output}"
+        assert process.returncode == (-number if number is signal.SIGKILL else 130), output
+        print(f"{number.name} {reached()}; its output:\n{output}")
+        return output
+
+
+@contextmanager
+def suspended(arguments, at, *, sooner=None):
+    """The process of a command that has stopped at that point, see `interrupt`. SIGCONT lets it go on."""
+    with _begun(arguments, at, signal.SIGSTOP, sooner) as (process, reached):
+        stopped = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code == os.CLD_STOPPED
+        assert stopped, f"haop never got to '{at}':\n{process.communicate()[0]}"
+        print(f"suspended {reached()}")
+        yield process
+
+
+def when_unlocked(haop, *arguments):
+    """The result of that command. Over hosts it is refused until the lock of a killed command has expired in etcd."""
+
+    def attempt():
+        done = haop(*arguments)
+        return None if done.code == 2 and "has been running on this cluster" in done.err else done
+
+    return wait_until(attempt, deadline=60, pause=1, waiting_for="the lock of the killed command to end")
+
+
+@contextmanager
+def _begun(arguments, at, number, sooner):
+    with tempfile.NamedTemporaryFile("r") as record:
+        argv = (sys.executable, "-P", __file__, json.dumps([record.name, at, number, sooner]), *map(str, arguments))
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+            try:
+                yield process, Path(record.name).read_text
+            finally:
+                process.kill()
+
+
+def _hook(point, act):
+    """Call `act` whenever the command gets to that point."""
+    when, name = point.split(" ", 1)
+    assert when in {"before", "during", "after"}, point
+    is_function = name.startswith("haop.")
+    original = pkgutil.resolve_name(name if is_function else _STEP)
+
+    def reach(side, title=None):
+        if side == when and (is_function or re.match(name, title)):
+            act()
+
+    def function(*arguments, **options):
+        reach("before")
+        if when == "during":
+            arguments = [(lambda *_: act()) if callable(each) else each for each in arguments]
+        result = original(*arguments, **options)
+        reach("after")
+        return result
+
+    @contextmanager
+    def step(steps, title):
+        reach("before", title)
+        with original(steps, title) as say:
+            yield say
+        reach("after", title)
+
+    (patch(name, function) if is_function else patch(_STEP, step)).start()
+
+
+def _main():
+    from haop.cli.app import main
+
+    record, at, number, sooner = json.loads(sys.argv.pop(1))
+    once = threading.Lock()
+
+    def fail(where):
+        if once.acquire(blocking=False):
+            Path(record).write_text(str(where))
+            os.kill(os.getpid(), number)
+
+    def start_timer():
+        timer = threading.Timer(sooner.seconds, fail, [sooner])
+        timer.daemon = True
+        timer.start()
+
+    _hook(at, lambda: fail(at))
+    if sooner := sooner and Timer(*sooner):
+        start_timer() if sooner.since == START else _hook(sooner.since, start_timer)
+    main()
+
+
+if __name__ == "__main__":
+    _main()
