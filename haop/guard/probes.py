@@ -106,7 +106,8 @@ class Probes:
 
         A problem counts when it is found twice in a row: the nodes may have started or stopped between two questions.
         """
-        problem, checked = None, False
+        problem: str | None = None
+        checked = False  # while a server answered
         while not self._until.wait(_RETURN_SECONDS if problem or not checked else _RUNTIME_SECONDS):
             checked = bool(self._answered)
             before, problem = problem, self._check_runtime(names)
