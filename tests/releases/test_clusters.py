@@ -1,0 +1,151 @@
+"""What a release has made and left running, this checkout operates and restores."""
+
+import json
+import shutil
+import socket
+from pathlib import Path
+
+import psutil
+import pytest
+
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.conftest import REQUIRED, require_compose
+from tests.releases.versions import (
+    FIRST,
+    RELEASES,
+    SECOND,
+    TODAY,
+    Version,
+    append,
+    project_of,
+    released,
+    start,
+    usual_code,
+    usual_problems,
+)
+
+pytestmark = pytest.mark.timeout(1500)
+
+
+def write(version: Version, project: Path, first: int, last: int) -> None:
+    version.run(
+        project, "psql", "-c", "CREATE TABLE IF NOT EXISTS ledger (id int PRIMARY KEY)",
+        "-c", f"ALTER TABLE ledger OWNER TO shop; INSERT INTO ledger SELECT generate_series({first}, {last})",
+    )  # fmt: skip
+
+
+def rows(project: Path) -> list[int]:
+    cluster = Cluster.of(load(project))
+    found = support.sql(cluster, support.primary_of(cluster), "TABLE public.ledger ORDER BY id", database="shop")
+    return [number for (number,) in found]
+
+
+def events(version: Version, project: Path) -> list[dict]:
+    return [json.loads(line) for line in version.run(project, "events", "--json").out.splitlines()]
+
+
+def healthy_primary(project: Path, *command: str, old_guard: bool = False) -> str:
+    """Runs a command that prints the status, which must have no new problem."""
+    status = TODAY.json(project, *command, code=usual_code(project))
+    assert {each["code"] for each in status["findings"] if each["severity"] != "info"} == usual_problems(project)
+    assert ("guard-outdated" in {each["code"] for each in status["findings"]}) == old_guard
+    return status["primary"]
+
+
+def as_much_of(new, old):
+    """`new` without the keys that `old` lacks."""
+    if isinstance(new, dict) and isinstance(old, dict):
+        return {key: as_much_of(new[key], old[key]) for key in old if key in new}
+    if isinstance(new, list) and isinstance(old, list) and len(new) == len(old):
+        return [*map(as_much_of, new, old)]
+    return new
+
+
+def operate_and_restore(commit: str, runtime: str) -> None:
+    with released(commit) as old, project_of(old, runtime) as project:
+        start(old, project)
+        write(old, project, 1, 10)
+        report = old.json(project, "drill", "failover", "--yes")  # the rest is on a second timeline
+        write(old, project, 11, 20)
+        if commit != FIRST:
+            old.run(project, "restore-point", "twenty")
+        trail, history = events(old, project), old.json(project, "drill", "history")
+
+        # The old guard still runs, and stack/ is the old one.
+        assert healthy_primary(project, "status", old_guard=runtime != "hosts") == report["new_primary"]
+        (ledger,) = TODAY.json(project, "check", "--contents")["tables"]
+        assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
+        assert as_much_of(events(TODAY, project)[: len(trail)], trail) == trail
+        assert as_much_of(TODAY.json(project, "drill", "history"), history) == history
+        assert as_much_of(TODAY.json(project, "drill", "show", report["id"]), report) == report
+        assert report["id"] in TODAY.run(project, "drill", "history").out
+        assert report["new_primary"] in TODAY.run(project, "drill", "show", "last").out
+
+        if commit == FIRST:
+            (repository := project.with_name("backups")).mkdir()
+            append(project / "haop.toml", f'[backup]\nrepository = "{repository}"\ntimes = []\ntest_every = "0s"')
+            append(project / "haop.toml", "[compatibility]\npsql_superuser = true")
+            start(TODAY, project)
+            TODAY.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
+            TODAY.run(project, "restore-point", "twenty")
+        primary = healthy_primary(project, "up", "--yes")
+        assert TODAY.json(project, "switchover", "--yes")["new_primary"] != primary
+        write(TODAY, project, 21, 30)
+        assert rows(project) == [*range(1, 31)]
+        TODAY.run(project, "restore", "--to-name", "twenty", "--yes", code=usual_code(project))
+        assert rows(project) == [*range(1, 21)]
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_a_running_cluster_is_operated_and_restored(commit, runtime):
+    operate_and_restore(commit, runtime)
+
+
+def test_a_running_cluster_over_hosts_is_operated_and_restored():
+    require_compose()
+    operate_and_restore(SECOND, "hosts")
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(commit, runtime):
+    with released(commit) as old, project_of(old, runtime) as project:
+        start(old, project)
+        write(old, project, 1, 10)
+        old.run(project, "guard", "stop", "--yes")
+        Cluster.of(load(project)).runtime.stop("db1")
+        old.run(project, "failover", "--yes")
+        write(old, project, 11, 20)
+        old.run(project, "down")
+
+        assert healthy_primary(project, "up", "--yes") == "db2"
+        assert rows(project) == [*range(1, 21)]
+
+
+def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
+    host = "127.0.0.1"
+    if runtime == "compose":
+        host = next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
+    elif not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+    with Store(host).running() as store, released(SECOND) as old, project_of(old, runtime) as project:
+        repository = project.with_name("backups")
+        start(old, project)
+        write(old, project, 1, 10)
+        old.run(project, "backup")
+        append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
+        append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+        old.run(project, "up", "--yes", code=usual_code(project))
+        wait_until(
+            lambda: all((repository / name).exists() for name in ("offsite.copied", "offsite.backups")),
+            deadline=180, pause=0.2, waiting_for="the copy",
+        )  # fmt: skip
+        old.run(project, "down", "--volumes", "--yes")
+        shutil.rmtree(repository)
+        repository.mkdir()
+
+        TODAY.run(project, "up", "--from-backup", "--yes", code=usual_code(project))
+        assert rows(project) == [*range(1, 11)]

@@ -1,0 +1,19 @@
+"""No key of a JSON document goes. The documents come from a real cluster."""
+
+import pytest
+
+from tests.releases import golden
+from tests.releases.tour import json_keys
+from tests.releases.versions import TODAY
+
+# The releases disagree here; /2 has every key of /1.
+SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
+
+
+@pytest.mark.every_engine
+@pytest.mark.timeout(1500)
+def test_every_golden_key_is_printed(runtime):
+    promised = golden.read(f"json-{runtime}") - SUPERSEDED
+    assert promised
+    gone = sorted(promised - json_keys(TODAY, runtime))
+    assert not gone, f"Users rely on these. To add new keys: python -m tests.releases.golden --json {runtime}"

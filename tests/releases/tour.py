@@ -1,0 +1,152 @@
+"""Runs every command that prints JSON, on one real cluster, and lists the keys that it printed."""
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.compose.stacks import ask, docker
+from tests.monitoring.receiver import Receiver
+from tests.monitoring.support import from_containers
+from tests.releases.versions import FIRST, Version, append, project_of, start, usual_code
+
+# Programs select by these values, so they are names, too.
+_NAMING = {".schema", ".drills[].name", ".faults[].fault", ".checks[].check"}
+_DISCARDED = {
+    "node": "db1",
+    "timeline": 1,
+    "from_lsn": "0/3000000",
+    "to_lsn": "0/3000100",
+    "kept_at": "20260131T120000Z",
+}
+
+
+def keys(value, path: str = "") -> Iterator[str]:
+    """Every path into a document, as jq writes it. NODE stands for the name of a node.
+
+    >>> [*keys({"schema": "haop.x/1", "lag": [{"db2": 0}]})]
+    ['.schema', '.schema = haop.x/1', '.lag', '.lag[].NODE']
+    """
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            below = f"{path}.{'NODE' if re.fullmatch('db[0-9]', key) else key}"
+            yield below
+            yield from keys(inner, below)
+    elif isinstance(value, list):
+        for inner in value:
+            yield from keys(inner, f"{path}[]")
+    elif path in _NAMING:
+        yield f"{path} = {value}"
+
+
+class Tour:
+    """What one version has printed so far."""
+
+    def __init__(self, version: Version, project: Path) -> None:
+        self.version, self.project, self.found = version, project, set()
+
+    def run(self, command: str, *arguments: str, code: int | None = 0) -> support.Finished:
+        return self.version.run(self.project, *command.split(), *arguments, code=code)
+
+    def visit(self, command: str, *arguments: str, code: int | None = 0):
+        """Notes the keys of the command's documents under its name; returns the last document."""
+        out = self.run(command, *arguments, "--json", code=code).out
+        documents = [json.loads(text) for text in (out.splitlines() if command in {"logs", "events"} else [out])]
+        self.found |= {f"{command}: {key}" for document in documents for key in keys(document)}
+        return documents[-1]
+
+    def look(self) -> None:
+        """The commands that change nothing, on a healthy cluster."""
+        self.run("psql", "-c", "CREATE TABLE fruit AS SELECT 'pear' AS name")
+        if self.version.name != FIRST:
+            self.run("restore-point", "pear")
+            self.visit("backup list")
+        for command in ("render --check", "dsn", "drill list", "drill heal", "logs"):
+            self.visit(command)
+        self.visit("status", code=usual_code(self.project))
+        self.visit("check", "--contents")
+        (self.project / ".env").chmod(0o644)
+        self.visit("doctor", "--fix", "--yes", code=None)  # it also judges this machine
+        self.visit("guard status")
+        for route, document in self.version.script("health.py", cwd=self.project).items():
+            self.found |= {f"haop.django.urls {route}: {key}" for key in keys(document)}
+
+    def move(self) -> None:
+        """The primary moves, by plan and in a drill."""
+        self.visit("switchover --dry-run")
+        self.visit("switchover", "--yes")
+        self.visit("drill failover", "--yes")
+        self.visit("drill show", "last")
+        self.visit("drill history")
+        self.visit("events")
+
+    def repair(self) -> None:
+        """A failover and its repair by hand."""
+        self.run("guard stop", "--yes")
+        old = self.visit("status", code=3)["primary"]
+        Cluster.of(load(self.project)).runtime.kill(old)
+        self.visit("status", code=4)
+        self.visit("failover --dry-run")
+        self.visit("failover", "--yes")
+        self.visit("rejoin", old, "--yes")
+        self.visit("rebuild --dry-run", old)
+        self.visit("rebuild", old, "--yes")
+        self.run("up", code=usual_code(self.project))
+        self.visit("restart", old, "--yes", code=usual_code(self.project))
+
+    def drill(self) -> None:
+        """The documents of several drills, and of the other kinds."""
+        self.visit("drill failover --repeat 2", "--yes")
+        if self.version.name != FIRST:
+            self.visit("drill show --rows", "last")
+            self.visit("drill run", "null", "restore", "--yes")
+            kept = self.project / ".haop/salvage/db1-rewound"
+            kept.mkdir(parents=True)
+            (kept / "meta.json").write_text(json.dumps(_DISCARDED))
+            self.visit("salvage list")
+            with Receiver().running() as application:
+                url = application.url.replace("json:", "http:").rstrip("/")
+                append(self.project / "haop.toml", f'[web]\nurl = "{url}"\nread_page = "/"')
+                self.visit("drill failover", "--yes", code=None)  # the verdict on a mere page does not matter
+
+    def adopt(self) -> None:
+        name, port = f"{self.project.name}-old", support.free_ports(2)
+        try:
+            docker("run", "--detach", "--name", name, "--env", "POSTGRES_PASSWORD=old", "--env", "POSTGRES_DB=shop",
+                   "--publish", f"127.0.0.1:{port}:5432", "postgres:15")  # fmt: skip
+            ready = ("exec", name, "pg_isready", "--host=127.0.0.1")
+            wait_until(lambda: not ask(*ready).returncode, deadline=120, pause=0.3, waiting_for=f"{name} to start")
+            self.visit("adopt --dry-run", name, str(self.project.with_name(f"{name}-ha")))
+        finally:
+            docker("rm", "--force", "--volumes", name)
+
+    def alert(self) -> None:
+        with Receiver(from_containers()).running() as receiver:
+            append(self.project / "haop.toml", f"[monitoring]\nport = {support.free_ports(4)}")
+            append(self.project / ".env", f"NOTIFY_URLS={receiver.url}")
+            self.run("up", "--yes", code=usual_code(self.project))
+            self.visit("drill alert", "--heartbeat")
+
+
+def json_keys(version: Version, runtime: str) -> set[str]:
+    """Processes print most documents; the other runtimes add those that only they have, or have with more keys."""
+    with project_of(version, runtime) as project:
+        tour = Tour(version, project)
+        if version.name != FIRST:  # a harmless finding, so that no list of findings is empty
+            append(project / "haop.toml", '[drills]\nevery = "1ms"')
+        start(version, project)
+        tour.look()
+        tour.visit("up", code=usual_code(project))
+        tour.move()
+        if runtime == "local":
+            tour.repair()
+            tour.drill()
+        if runtime == "compose":
+            tour.adopt()
+            if version.name != FIRST:
+                tour.alert()
+        return tour.found

@@ -1,0 +1,131 @@
+"""The released versions of haop, taken from git's history, and this checkout: each can run commands."""
+
+import json
+import re
+import subprocess
+import sys
+import sysconfig
+import venv
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from haop.operations.cluster import Cluster
+from haop.project import load
+from tests import support
+from tests.conftest import REQUIRED
+from tests.findings import backup_disk
+
+CHECKOUT = Path(__file__).parents[2]
+FIRST, SECOND = RELEASES = ("db2ddb4", "53670ee")
+
+
+@dataclass(frozen=True)
+class Version:
+    """A source tree, and a Python that imports haop from it."""
+
+    name: str
+    root: Path
+    python: str
+
+    def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.Finished:
+        """A haop command, which must end with that exit code; None allows any."""
+        argv = (self.python, "-P", "-m", "haop", *arguments)
+        done = subprocess.run(argv, cwd=project, input=stdin, capture_output=True, text=True, timeout=500, check=False)
+        report = f"haop {' '.join(arguments)} ({self.name}) exited {done.returncode}\n{done.stdout}{done.stderr}"
+        assert code in {None, done.returncode}, report
+        assert "Traceback" not in done.stderr, report
+        return support.Finished(done.returncode, done.stdout, done.stderr)
+
+    def json(self, project: Path, *arguments: str, code: int = 0):
+        return json.loads(self.run(project, *arguments, "--json", code=code).out)
+
+    def script(self, name: str, *arguments: str, cwd: Path):
+        """Runs a script of this folder with this version's haop; the JSON that it prints."""
+        argv = (self.python, "-P", str(Path(__file__).with_name(name)), *arguments)
+        done = subprocess.run(argv, cwd=cwd, capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return json.loads(done.stdout)
+
+
+TODAY = Version("this checkout", CHECKOUT, sys.executable)
+
+
+@contextmanager
+def released(commit: str) -> Iterator[Version]:
+    """That commit, in a virtual environment that borrows the libraries of this one.
+
+    PYTHONPATH would not do: haop starts its guard with `sys.executable` and a clean environment.
+    """
+    try:
+        archive = subprocess.run(("git", "-C", CHECKOUT, "archive", commit), capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        (pytest.fail if REQUIRED else pytest.skip)(f"needs git and a clone with its history: no commit {commit}")
+    with support.folder() as folder:
+        root, environment = folder / "source", folder / "venv"
+        root.mkdir()
+        subprocess.run(("tar", "-x", "--no-same-permissions", "-C", root), input=archive, check=True, umask=0o022)
+        venv.create(environment, symlinks=True)
+        (packages,) = environment.glob("lib/python*/site-packages")
+        (packages / "release.pth").write_text(f"{root}\n{sysconfig.get_path('purelib')}\n")
+        yield Version(commit, root, str(environment / "bin" / "python"))
+
+
+def append(path: Path, text: str) -> None:
+    path.write_text(f"{path.read_text()}\n{text}\n")
+
+
+def start(version: Version, project: Path) -> None:
+    """`haop up`, and the first backup if the project has a repository: until then the cluster is degraded."""
+    has_backups = "backup" in load(project).spec.sidecars
+    version.run(project, "up", "--yes", code=3 if has_backups else 0)
+    if has_backups:
+        version.run(project, "backup")
+
+
+def usual_problems(project: Path) -> set[str]:
+    """The codes that a healthy cluster of these tests has on this machine."""
+    cluster = Cluster.of(load(project))
+    return backup_disk(cluster) if "backup" in cluster.project.spec.sidecars else set()
+
+
+def usual_code(project: Path) -> int:
+    """The exit code of a command that ends with the status of such a cluster."""
+    return 3 if usual_problems(project) else 0
+
+
+@contextmanager
+def project_of(version: Version, runtime: str) -> Iterator[Path]:
+    """A project that this version has made, with backups if it can take them; nothing of it runs afterwards."""
+    with support.folder() as folder:
+        # Names of containers are the whole machine's.
+        name = "shop-" + re.sub("[^a-z0-9]", "", folder.name.removeprefix("haop-test-"))
+        postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.available()[0]
+        port = support.free_ports(2, 11000, 500) if runtime == "hosts" else support.free_ports(2)
+        version.run(
+            folder, "init", name, "--database=shop", f"--runtime={runtime}", f"--postgres={postgres}",
+            f"--first-port={port}", *(["--engine=patroni"] if runtime == "hosts" else []),
+        )  # fmt: skip
+        project = folder / name
+        config = (project / "haop.toml").read_text()
+        config = re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config)
+        config = re.sub(r"(?ms)^(\[redis\].*?enabled = )true", r"\1false", config)
+        if runtime == "local":
+            quick = "".join(f'{key} = "{value}"\n' for key, value in support.QUICK.items())
+            config = re.sub(r"(?m)^\[postgres\.parameters\].*\n", lambda line: line[0] + quick, config)
+        if runtime == "hosts":
+            config = support.with_free_port_of_etcd(config)
+        if version.name != FIRST:
+            (folder / "backups").mkdir()
+            config += f'\n[backup]\nrepository = "{folder / "backups"}"\ntimes = []\ntest_every = "0s"\n'
+        (project / "haop.toml").write_text(config)
+        try:
+            yield project
+        except BaseException:
+            support.print_logs(Cluster.of(load(project)))
+            raise
+        finally:
+            support.end(Cluster.of(load(project)))
