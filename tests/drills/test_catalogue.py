@@ -1,6 +1,7 @@
 """Every drill of the catalogue on a real cluster: what it breaks, what clients see, and that all is well afterwards."""
 
 import re
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,26 +17,21 @@ from haop.model.objectives import Objectives
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.runtimes import processes
 from tests import support
-from tests.conftest import RUNTIMES
+from tests.backup.support import archived, take, write
+from tests.conftest import only_local
+from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
+from tests.hosts import test_three_hosts
 from tests.support import Quiet
 
 DOCS = Path(__file__).parents[2] / "docs"
-TOO_LATE = "the guard had already promoted a standby when it was killed"
 # Which drills change the primary; of the others some may, and it depends on who is quicker.
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
     "null", "standby", "connection-storm", "flapping-replication", "out-of-memory", "slow-network", "partition-clients",
-    "partition-standby",
+    "partition-standby", "etcd-majority",
 }  # fmt: skip
-# What tests/hosts runs.
-OVER_HOSTS = {"host-down", "etcd-member", "etcd-majority", "partition-peers", "partition-one-way"}
-# What containers of one machine cannot run: what needs several; and those that Patroni runs there have no guard and no
-# network of their own. Here is no backup to restore.
-IMPOSSIBLE = {
-    "compose": OVER_HOSTS | {"restore"},
-    "hosts": OVER_HOSTS | {"restore", "guard-killed", "partition", "partition-standby"},
-}
 # Clients lose no connection.
 UNNOTICED = {"null", "slow-network", "etcd-majority"}
 
@@ -49,24 +45,21 @@ def shop(runtime: str) -> Iterator[Cluster]:
             yield cluster
 
 
-@pytest.mark.parametrize(("runtime", "name"), [(each, name) for each in (*RUNTIMES, "hosts") for name in drills()],
-                         indirect=["runtime"])  # fmt: skip
+@pytest.mark.parametrize(
+    ("runtime", "name"),
+    [(runtime, name) for runtime, names in ON_ONE_MACHINE.items() for name in names],
+    indirect=["runtime"],
+    scope="module",  # else each case would start a cluster of its own
+)
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
     if intent.read(shop.project):  # a drill that failed must not be told of all others
         up(shop, Quiet())
     support.await_health(shop)  # on a busy machine the guard may just wait for the synchronous standby again
-    run, before = DrillRun(shop, find(name), Quiet()), support.primary_of(shop)
-    if reason := find(name).obstacle(shop):
-        with pytest.raises(Refused, match=re.escape(reason)):
-            run.run()
-        assert name in IMPOSSIBLE.get(shop.project.spec.runtime, drills())
-        return
-    report = run.run()
-    # The guard has a higher priority than the drill that races to kill it. If it wins, the drill must say just that.
-    outrun = name == "guard-killed" and report.verdict.reasons == (TOO_LATE,)
-    assert report.verdict.word is (Word.INCONCLUSIVE if outrun else Word.PASSED), report.verdict.reasons
+    before = support.primary_of(shop)
+    report = DrillRun(shop, find(name), Quiet()).run()
+    assert report.verdict.word is Word.PASSED, report.verdict.reasons
     assert report.measured.lost == report.measured.unexpected == report.measured.old_primary == ()
-    assert report.measured.doubts == ((TOO_LATE,) if outrun else ())
+    assert report.measured.doubts == ()
     if name in MOVES | STAYS:
         assert (support.primary_of(shop) != before) == (name in MOVES)
     assert report.new_primary == (None if support.primary_of(shop) == before else support.primary_of(shop))
@@ -79,6 +72,59 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
     }:  # with durability sync writes may wait, and may fail
         assert report.measured.write_recovery_seconds
     support.await_health(shop)
+
+
+@pytest.mark.every_engine
+@pytest.mark.parametrize("name", ["restore"])
+def test_a_drill_of_the_backups_finds_the_rows_of_its_clients(runtime, name):
+    with archived(runtime) as cluster:
+        write(cluster, 1, 10)
+        take(cluster)
+        report = DrillRun(cluster, find(name), Quiet()).run()
+    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    copy = report.measured.restoration
+    assert (copy.expected > 0, copy.missing, copy.surplus, copy.damage) == (True, 0, 0, "")
+
+
+@pytest.mark.every_engine
+def test_a_deployment_refuses_exactly_the_drills_that_it_cannot_run(folder, runtime):
+    cluster = support.make_project(folder / "shop", runtime=runtime)
+    assert obstacles(cluster) == REFUSED[runtime]
+    for name, reason in REFUSED[runtime].items():
+        with pytest.raises(Refused, match=re.escape(reason)):
+            DrillRun(cluster, find(name), Quiet()).run()
+    assert intent.read(cluster.project) is None
+
+
+@pytest.mark.quick
+def test_every_drill_has_a_test_case_that_runs_it():
+    """These tests require the verdict "passed", so a refusal fails them."""
+    tests = (
+        test_each_drill_loses_nothing_and_leaves_a_healthy_cluster,
+        test_a_drill_of_the_backups_finds_the_rows_of_its_clients,
+        test_three_hosts.test_a_drill_over_hosts_loses_no_acknowledged_write,
+    )
+    cases = [case for test in tests for mark in test.pytestmark if mark.name == "parametrize" for case in mark.args[1]]
+    names = {case if isinstance(case, str) else getattr(case, "values", case)[-1] for case in cases}
+    assert names == drills().keys(), "add the drill to tests/drills/deployments.py"
+    for runtime, run in ON_ONE_MACHINE.items():
+        assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither run nor refused"
+
+
+@only_local  # the guard waits in the same way beside containers
+def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
+    signal_to = processes.signal_to
+
+    def late(*arguments):
+        time.sleep(1.5)  # many times as long as a promotion takes
+        signal_to(*arguments)
+
+    support.await_health(shop)
+    monkeypatch.setattr(processes, "signal_to", late)
+    report = DrillRun(shop, find("guard-killed"), Quiet()).run()
+    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    order = ["guard killed", "promoted"]
+    assert [event.event for event in report.events if event.event in order] == order
 
 
 def test_a_guarded_failover_has_its_phases_from_the_guard(shop: Cluster) -> None:
@@ -101,6 +147,7 @@ def test_without_a_guard_haop_does_what_is_needed(folder: Path) -> None:
             DrillRun(cluster, find("guard-killed"), Quiet()).run()
 
 
+@pytest.mark.quick
 def test_a_drill_that_does_not_exist_is_refused_by_name() -> None:
     with pytest.raises(Refused, match="there is no drill 'kil'; did you mean 'kill'"):
         find("kil")
@@ -108,6 +155,7 @@ def test_a_drill_that_does_not_exist_is_refused_by_name() -> None:
         require_known(Objectives(by_drill={"pauze": Objectives()}))
 
 
+@pytest.mark.quick
 def test_every_drill_is_in_the_documentation_and_short() -> None:
     for page in (DOCS / "drills.md", DOCS / "es" / "simulacros.md"):
         assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()

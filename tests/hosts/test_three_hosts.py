@@ -27,6 +27,8 @@ from haop.waiting import wait_until
 from tests import support
 from tests.backup.support import take, with_repository, write
 from tests.conftest import Haop, require_hosts
+from tests.drills.deployments import ON_THREE_HOSTS, REFUSED, obstacles
+from tests.findings import assert_outcome, backup_disk
 from tests.hosts.lab import Host, hosts
 from tests.hosts.support import Writer, examined, image
 
@@ -49,6 +51,7 @@ def lab() -> Iterator[tuple[Cluster, list[Host]]]:
         yield cluster, machines
 
 
+@pytest.mark.core("three-hosts")
 def test_up_ends_with_a_healthy_cluster_on_all_hosts(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     assert status.observe(cluster).health is Health.HEALTHY, "at once: also the first failure may be a bad one"
@@ -97,6 +100,7 @@ def test_doctor_finds_what_is_wrong_between_the_hosts(haop: Haop, lab: tuple[Clu
     support.await_health(cluster)
 
 
+@pytest.mark.core("three-hosts")
 def test_a_host_that_is_gone_takes_no_acknowledged_row_with_it(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     old = support.primary_of(cluster)
@@ -132,24 +136,28 @@ def test_a_member_of_etcd_that_has_lost_its_data_is_replaced(haop: Haop, lab: tu
     assert status.observe(cluster).health is Health.HEALTHY
 
 
-SELDOM = ("etcd-majority", "partition-peers", "partition-one-way")
+def test_three_hosts_refuse_only_the_drills_that_need_a_guard_or_a_backup(lab):
+    assert obstacles(lab[0]) == REFUSED["three hosts"]
+
+
+SELDOM = ("etcd-member", "etcd-majority", "partition-peers", "partition-one-way", "partition-standby")
 
 
 @pytest.mark.parametrize(
-    "drill", ["partition", "host-down", *(pytest.param(name, marks=pytest.mark.seldom) for name in SELDOM)]
+    "drill", [pytest.param(name, marks=pytest.mark.seldom if name in SELDOM else ()) for name in ON_THREE_HOSTS]
 )
-def test_clients_lose_no_acknowledged_write_with_the_primarys_host(
+def test_a_drill_over_hosts_loses_no_acknowledged_write(
     haop: Haop, lab: tuple[Cluster, list[Host]], drill: str
 ) -> None:
     cluster, _ = lab
     support.await_health(cluster)
     old = support.primary_of(cluster)
     done = haop("-C", str(cluster.project.root), "drill", "run", drill, "--yes", "--json")
-    assert done.code == 0, done.err
+    assert done.code == 0, done.out + done.err
     report = json.loads(done.out)
     assert report["lost"] == []
-    if drill == "etcd-majority":
-        assert support.primary_of(cluster) == old, "every node still sees it"
+    if drill in {"etcd-member", "etcd-majority", "partition-standby"}:
+        assert (support.primary_of(cluster), report["new_primary"]) == (old, None)
     else:
         assert (report["old_primary"], report["promoted_by"]) == (old, "patroni")
         assert report["new_primary"] != old
@@ -193,7 +201,8 @@ def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are
     home = next(node.name for node in plain.project.spec.nodes if node.host == second.name)
     tmp_path.chmod(0o755)
     cluster = with_repository(plain, tmp_path / "backups", f'times = []\nhost = "{second.name}"')
-    assert haop(*where, "up", "--yes").code in {0, 3}  # 3: nobody has taken a backup yet
+    same_disk = backup_disk(cluster, data=second.folder)
+    assert_outcome(haop(*where, "up", "--yes"), cluster, {"backup-none", *same_disk})
     if support.primary_of(cluster) == home:
         assert haop(*where, "switchover", "--yes").code == 0
     write(cluster, 1, 10)
@@ -202,7 +211,7 @@ def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are
     write(cluster, 11, 20)
     old = support.primary_of(cluster)
     done = haop(*where, "restore", "--to-name", "good", "--yes")
-    assert done.code in {0, 3}, done.err
+    assert_outcome(done, cluster, same_disk)
     assert f"docker exec {cluster.project.spec.name}-{old}-1 rm -rf" in done.out
     count = support.sql(cluster, support.primary_of(cluster), "SELECT count(*) FROM ledger", database="shop")
     assert count == [(10,)]

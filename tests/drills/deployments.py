@@ -1,0 +1,52 @@
+"""Which drill of the catalogue is tested on which deployment, and which one a deployment refuses."""
+
+from haop.drills.catalogue import drills
+
+_EVERYWHERE = (
+    "connection-storm", "flapping-replication", "kill", "null", "out-of-memory", "partition-clients", "pause",
+    "power-cut", "rolling-restart", "slow-network", "standby", "started-by-hand", "stop", "switchover",
+)  # fmt: skip
+# By runtime; "hosts" is Patroni on one host. These clusters have no backups: `restore` gets one of its own.
+ON_ONE_MACHINE = {
+    "local": (*_EVERYWHERE, "guard-killed"),
+    "compose": (*_EVERYWHERE, "guard-killed", "crash", "partition", "partition-standby"),
+    "hosts": (*_EVERYWHERE, "crash", "etcd-majority"),
+}
+# What needs several hosts, or does something else there.
+ON_THREE_HOSTS = (
+    "partition", "host-down", "etcd-member", "etcd-majority", "partition-peers", "partition-one-way",
+    "partition-standby",
+)  # fmt: skip
+
+_NO_GUARD_NO_BACKUP = {"guard-killed": "no guard is running, or it is paused", "restore": "this cluster has no backups"}
+_NO_HOSTS = {
+    "etcd-majority": "this cluster has no etcd",
+    "etcd-member": "this cluster has no etcd",
+    "host-down": "all nodes are on one machine: power-cut is the drill for that",
+    "partition-one-way": "all nodes are on one machine",
+    "partition-peers": "all nodes are on one machine",
+}
+# Of a cluster without a guard and without backups, with the reason.
+REFUSED = {
+    "local": {
+        **_NO_GUARD_NO_BACKUP,
+        **_NO_HOSTS,
+        "crash": "the local runtime has no restart policy",
+        **dict.fromkeys(("partition", "partition-standby"), "the local runtime cannot cut the network of a node"),
+    },
+    "compose": {**_NO_GUARD_NO_BACKUP, **_NO_HOSTS},
+    "hosts": {
+        **_NO_GUARD_NO_BACKUP,
+        "etcd-member": "etcd has one member; etcd-majority is the drill for that",
+        **dict.fromkeys(
+            ("host-down", "partition", "partition-one-way", "partition-peers", "partition-standby"),
+            "all nodes are on one host",
+        ),
+    },
+    "three hosts": _NO_GUARD_NO_BACKUP,
+}
+
+
+def obstacles(cluster):
+    """The drills that this cluster refuses, with the reason."""
+    return {name: reason for name, drill in drills().items() if (reason := drill.obstacle(cluster))}

@@ -1,0 +1,43 @@
+"""The exact outcome of a command that ends with the status: its exit code, and the findings behind it."""
+
+import re
+from pathlib import Path
+
+from haop.model.finding import Severity
+from haop.operations import status
+
+
+def problems(cluster):
+    """The warnings and errors of the cluster."""
+    return [finding for finding in status.observe(cluster).findings if finding.severity is not Severity.INFO]
+
+
+def assert_outcome(done, cluster, codes):
+    """The command ended degraded because of exactly these findings, or healthy if there are none.
+
+    Its text names no codes, so they are observed again; the text must have as many warnings and errors.
+    """
+    found = problems(cluster)
+    assert done.code == (3 if codes else 0), done.out + done.err
+    assert {finding.code for finding in found} == codes, found
+    assert len(re.findall(r"^(?:warning|error): ", done.out, re.MULTILINE)) == len(found), done.out
+
+
+def backup_disk(cluster, data=None):
+    """`{"backup-disk"}` if this machine has the test's repository on the file system of the data, else no code.
+
+    `data` is a folder on that file system, if it is not where the runtime keeps data by default.
+    """
+    project = cluster.project
+    data = data or ("/var/lib/docker" if project.spec.in_containers else project.state)
+    repository = project.spec.sidecars["backup"].repository
+    return {"backup-disk"} if Path(repository).stat().st_dev == Path(data).stat().st_dev else set()
+
+
+def assert_succeeded(command, done):
+    """A command on a local test cluster has succeeded. `doctor` has one error there: tests run without fsync."""
+    output = done.stdout if isinstance(done.stdout, str) else done.stdout.decode("latin-1")
+    is_doctor = command.startswith("doctor")
+    assert done.returncode == (3 if is_doctor else 0), (command, output, done.stderr)
+    if is_doctor:
+        assert {*re.findall(r"^error +([a-z-]+) ", output, re.MULTILINE)} == {"not-durable"}, output
