@@ -1,9 +1,8 @@
-"""`haop restore` and `haop drill restore` are killed at random instants: the cluster and its disks are as before."""
+"""`haop restore` and `haop drill restore` are interrupted: the cluster and its disks are as before."""
 
 import random
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,6 +16,8 @@ from haop.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take, write
 from tests.conftest import SEED
+from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
+from tests.findings import assert_outcome, backup_disk
 
 
 @pytest.fixture(scope="module")
@@ -25,11 +26,6 @@ def shared(runtime: str) -> Iterator[Cluster]:
         write(cluster, 1, 10)
         take(cluster)
         yield cluster
-
-
-def haop(cluster: Cluster, *arguments: str) -> subprocess.Popen[str]:
-    argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), *arguments, "--yes")
-    return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
 def copies(cluster: Cluster) -> str:
@@ -69,25 +65,46 @@ def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
         Store.of(cluster).run("try")
 
 
+RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
+DRILL_ENDS = "before haop.operations.heal.finish"
+POINTS = {
+    "restore_recovering": (RESTORE, "during haop.operations.restore.recovered", signal.SIGKILL),
+    "restore_recovered": (RESTORE, "after recover ", signal.SIGKILL),
+    "restore_recovered_ctrl_c": (RESTORE, "after recover ", signal.SIGINT),
+    "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
+    "restore_nodes_stopped": (RESTORE, "after stop all nodes", signal.SIGKILL),
+    "restore_primary_started": (RESTORE, "before set up roles", signal.SIGKILL),
+    "drill_recovering": (DRILL, "during haop.operations.backup.recovered", signal.SIGKILL),
+    "drill_recovering_ctrl_c": (DRILL, "during haop.operations.backup.recovered", signal.SIGINT),
+}
+
+
+@pytest.mark.every_engine
+@pytest.mark.parametrize("point", POINTS)
+def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
+    command, at, number = POINTS[point]
+    interrupt_and_recover(shared, haop, command, at, number=number)
+
+
+@pytest.mark.soak
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
-def test_the_next_up_finds_a_cluster_with_all_rows_or_the_restored_one(shared: Cluster, repetition: int) -> None:
-    write(shared, 100 * repetition + 100, 100 * repetition + 109)
-    await_archived(shared)
-    rows = support.sql(shared, support.primary_of(shared), "SELECT id FROM ledger ORDER BY 1", database="shop")
-    what = ("restore", "--latest") if repetition % 2 == 0 else ("drill", "restore")
+def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(shared, haop, repetition):
     chance = random.Random(f"{SEED} {repetition}")
-    seconds = chance.uniform(0.5, 7)
-    process = haop(shared, *what)
-    try:
-        process.communicate(timeout=seconds)
-    except subprocess.TimeoutExpired:
-        process.send_signal(chance.choice([signal.SIGKILL, signal.SIGINT]))
-        said, _ = process.communicate()
-        print(f"seed {SEED}: haop {' '.join(what)} ended after {seconds:.2f} s, after: {said.splitlines()[-1:]}")
-    again = haop(shared, "up")
-    said, _ = again.communicate(timeout=240)
-    assert again.returncode in {0, 3}, said
-    found = support.sql(shared, support.primary_of(shared), "SELECT id FROM ledger ORDER BY 1", database="shop")
-    assert found == rows
-    wait_until(lambda: not copies(shared), deadline=30, pause=0.5, waiting_for="the copy to be gone")
+    command, latest = (DRILL, DRILL_ENDS) if repetition % 2 else (RESTORE, VERIFIED)
+    number, instant = chance.choice([signal.SIGKILL, signal.SIGINT]), Timer(chance.uniform(0.5, 7))
+    interrupt_and_recover(shared, haop, command, latest, number=number, sooner=instant)
+
+
+def interrupt_and_recover(cluster, haop, command, at, **how):
+    def rows():
+        return support.sql(cluster, support.primary_of(cluster), "SELECT id FROM ledger ORDER BY 1", database="shop")
+
+    ((last,),) = rows()[-1:]
+    write(cluster, last + 1, last + 10)
+    await_archived(cluster)
+    before, where = rows(), ("-C", str(cluster.project.root))
+    interrupt((*where, *command, "--yes"), at, **how)
+    assert_outcome(when_unlocked(haop, *where, "up", "--yes"), cluster, backup_disk(cluster))
+    assert rows() == before
+    wait_until(lambda: not copies(cluster), deadline=30, pause=0.5, waiting_for="the copy to be gone")

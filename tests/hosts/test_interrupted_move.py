@@ -1,69 +1,61 @@
 """`haop move`, killed at any step: never two primaries, and the same command completes it."""
 
 import random
-import subprocess
-import sys
-import time
 
 import pytest
 
-from haop.waiting import wait_until
 from tests import support
-from tests.conftest import SEED, Haop, require_compose
+from tests.conftest import SEED, require_compose
+from tests.failure_points import START, VERIFIED, Timer, interrupt, when_unlocked
 from tests.hosts.support import Writer, succeeded
 
-# A word of the line after which it is killed; most often while the old nodes are stopped.
-_STEPS = ("", "follow", "catches up", "catches up", "catches up", "stop", "stop", "promote")
+_FOLLOWS, _CAUGHT_UP = "after .*follow", "after checkpoint; the new cluster catches up"
+_STOPPED, _PROMOTED = "after stop ", "after (Patroni promotes|promote) "
+# The point, and whether it is the move back that is killed.
+POINTS = {
+    "there_following": (_FOLLOWS, False),
+    "there_old_stopped": (_STOPPED, False),
+    "there_old_sealed": ("before Patroni promotes", False),
+    "there_promoted": (_PROMOTED, False),
+    "back_caught_up": (_CAUGHT_UP, True),
+    "back_old_stopped": (_STOPPED, True),
+    "back_promoted": (_PROMOTED, True),
+}
+# Where a random delay begins; most often while the old nodes are stopped.
+_SINCE = (START, _FOLLOWS, _CAUGHT_UP, _CAUGHT_UP, _CAUGHT_UP, _STOPPED, _STOPPED, _PROMOTED)
 
 
+@pytest.mark.seldom
+@pytest.mark.parametrize("point", POINTS)
+def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop, folder, point):
+    kill_and_complete(haop, folder, *POINTS[point])
+
+
+@pytest.mark.soak
 @pytest.mark.repeated(20)
 @pytest.mark.seldom
-def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop: Haop, repetition: int) -> None:
-    require_compose()
+def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(haop, folder, repetition):
     chance = random.Random(f"{SEED} {repetition}")
-    with support.folder() as folder:
-        old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
-        with support.running(old), succeeded(old, folder / "new") as new:
-            move = ("-C", str(old.project.root), "move", "--yes")
-            there, back = (*move, str(new.project.root)), (*move, "--back")
-            ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]
-            with Writer(old, [(end.host, end.port) for end in ends]) as writer:
-                if repetition % 2:
-                    assert haop(*there).code == 0
-                    interrupted, last = back, old
-                else:
-                    interrupted, last = there, new
-                moment = killed(interrupted, chance)
-                completed(haop, interrupted, moment)
-                writer.await_more()
-            database = old.project.spec.database
-            rows = support.sql(last, support.primary_of(last), "SELECT n FROM moved", database=database)
-            assert not {*writer.acknowledged} - {n for (n,) in rows}, moment
+    instant = Timer(chance.uniform(0, 1.5), chance.choice(_SINCE))
+    kill_and_complete(haop, folder, VERIFIED, back=repetition % 2, sooner=instant)
 
 
-def killed(arguments: tuple[str, ...], chance: random.Random) -> str:
-    """Kill that command some time after one of its steps; says when that was."""
-    step, delay = chance.choice(_STEPS), chance.uniform(0, 1.5)
-    line = ""
-    with subprocess.Popen((sys.executable, "-m", "haop", *arguments), stderr=subprocess.PIPE, text=True) as begun:
-        assert begun.stderr
-        while step not in line:
-            line = begun.stderr.readline()
-            assert line, f"no step with {step!r}"
-        time.sleep(delay)
-        begun.kill()
-    return f"killed {delay:.2f} s after {line.strip()!r}"
-
-
-def completed(haop: Haop, arguments: tuple[str, ...], moment: str) -> None:
-    """Repeat that command, until the lock of the one that was killed has ended; `up` if it was over but for that."""
-
-    def over() -> bool:
-        done = haop(*arguments)
-        if "has not moved" in done.err:
-            done = haop(*arguments[:2], "up", "--yes")
-        held = done.code == 2 and "has been running on this cluster" in done.err
-        assert held or done.code == 0, f"{moment}: {done.err}"
-        return not held
-
-    wait_until(over, deadline=60, pause=1, waiting_for="the lock of the killed command to end")
+def kill_and_complete(haop, folder, at, back, sooner=None):
+    require_compose()
+    old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    with support.running(old), succeeded(old, folder / "new") as new:
+        where = ("-C", str(old.project.root))
+        move, last = (*where, "move", "--yes", str(new.project.root)), new
+        ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]
+        with Writer(old, [(end.host, end.port) for end in ends]) as writer:
+            if back:
+                assert haop(*move).code == 0
+                move, last = (*where, "move", "--yes", "--back"), old
+            interrupt(move, at, sooner=sooner)
+            done = when_unlocked(haop, *move)
+            if sooner and back and "has not moved" in done.err:  # only the closing `up` was left
+                done = when_unlocked(haop, *where, "up", "--yes")
+            assert done.code == 0, done.out + done.err
+            writer.await_more()
+        rows = support.sql(last, support.primary_of(last), "SELECT n FROM moved", database=old.project.spec.database)
+        assert not {*writer.acknowledged} - {n for (n,) in rows}

@@ -2,44 +2,49 @@
 
 import random
 import shutil
-import subprocess
-import sys
-import time
 
 import pytest
 
 from haop.model.health import Health
 from haop.operations import status
-from haop.waiting import wait_until
 from tests import support
-from tests.conftest import SEED, Haop, require_compose
+from tests.conftest import SEED, require_compose
+from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
 
 _UP_SECONDS = 20.0  # of one from nothing
 
+# The point, and whether the next `up` runs in another operator's folder.
+POINTS = {
+    "containers_created": ("after create containers", False),
+    "etcd_started": ("before wait for etcd", True),
+    "nodes_started": ("before wait for a primary", False),
+    "primary_elected": ("before set up roles", True),
+    "database_created": ("after set up roles", False),
+}
 
+
+@pytest.mark.parametrize("point", POINTS)
+def test_the_next_up_completes_one_that_was_killed(haop, folder, point):
+    kill_and_complete(haop, folder, *POINTS[point])
+
+
+@pytest.mark.soak
 @pytest.mark.repeated(20)
-def test_the_next_up_completes_one_that_was_killed(haop: Haop, repetition: int) -> None:
+def test_the_next_up_completes_one_that_was_killed_at_a_random_instant(haop, folder, repetition):
+    instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0.2, _UP_SECONDS))
+    kill_and_complete(haop, folder, VERIFIED, elsewhere=repetition % 2, sooner=instant)
+
+
+def kill_and_complete(haop, folder, at, elsewhere, sooner=None):
     require_compose()
-    moment = random.Random(f"{SEED} {repetition}").uniform(0.5, _UP_SECONDS)
-    with support.folder() as folder:
-        cluster = support.make_project(folder / "shop", runtime="hosts", nodes=2, durability="sync")
-        root = str(cluster.project.root)
-        begun = subprocess.Popen((sys.executable, "-m", "haop", "-C", root, "up", "--yes"))
-        try:
-            time.sleep(moment)
-            begun.kill()
-            begun.wait()
-            if repetition % 2:  # another operator's folder, which has what `haop join` would have read
-                root = str(shutil.copytree(root, folder / "elsewhere"))
-
-            def completed() -> bool:
-                done = haop("-C", root, "up", "--yes")
-                held = done.code == 2 and "has been running on this cluster" in done.err
-                assert held or done.code == 0, f"killed after {moment:.1f} s: {done.err}"
-                return not held
-
-            wait_until(completed, deadline=60, pause=1, waiting_for="the lock of the killed command to end")
-            assert status.observe(cluster).health is Health.HEALTHY, f"killed after {moment:.1f} s"
-        finally:
-            begun.kill()
-            cluster.runtime.down(volumes=True, say=print)
+    cluster = support.make_project(folder / "shop", runtime="hosts", nodes=2, durability="sync")
+    root = cluster.project.root
+    try:
+        interrupt(("-C", root, "up", "--yes"), at, sooner=sooner)
+        if elsewhere:  # it has what `haop join` would have read
+            root = shutil.copytree(root, folder / "elsewhere")
+        done = when_unlocked(haop, "-C", str(root), "up", "--yes")
+        assert done.code == 0, done.out + done.err
+        assert status.observe(cluster).health is Health.HEALTHY
+    finally:
+        cluster.runtime.down(volumes=True, say=print)

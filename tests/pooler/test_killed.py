@@ -2,9 +2,6 @@
 
 import random
 import signal
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
 
 import psutil
@@ -18,6 +15,7 @@ from haop.sidecars.pooler import Pooler
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, Haop, only_local
+from tests.failure_points import Timer, suspended
 from tests.guard.conftest import await_watching, await_whole
 from tests.pooler.support import answers, await_writes, clients, pooled, through
 from tests.support import Quiet
@@ -31,13 +29,25 @@ def shop(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
+def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
+    """The pooler is paused, the old primary is fenced, and no standby is promoted."""
+    kill_beside_clients(shop, victims, "before haop.engines.streaming.members.Members.promote")
+
+
+@pytest.mark.soak
 @pytest.mark.repeated(20)
-def test_a_killed_switchover_leaves_no_client_waiting(shop: Cluster, repetition: int) -> None:
-    victims, before = VICTIMS[repetition % len(VICTIMS)], rows(shop)
+def test_a_switchover_killed_at_a_random_instant_leaves_no_client_waiting(shop, repetition):
+    instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0, 0.3), since="after checkpoint")
+    kill_beside_clients(shop, VICTIMS[repetition % len(VICTIMS)], r"after db\d follows", instant)
+
+
+def kill_beside_clients(shop, victims, at, sooner=None):
+    before = rows(shop)
     await_whole(shop)
     await_watching(shop)
     with clients(through(shop), 5) as at_work:
-        switch_and_kill(shop, victims, random.Random(f"{SEED} {repetition}").uniform(0, 0.3))
+        switch_and_kill(shop, victims, at, sooner)
         if victims in ({"haop"}, {"guard"}):  # the other one completes it, without an operator
             await_writes(at_work)
         with guard_hold.hold(shop.project, "up"):
@@ -77,24 +87,18 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
     return next(each for each in named if str(shop.project.root) in str(each.info["cmdline"]))
 
 
-def switch_and_kill(shop: Cluster, victims: set[str], delay: float) -> None:
-    """So many seconds after the last step before the pause."""
+def switch_and_kill(shop, victims, at, sooner):
+    """The command stands still while the victims are killed."""
     guard = guarding.running_guard(shop.project)
     assert guard
-    command = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "switchover", "--yes")
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as moving:
-        assert moving.stderr
-        line = moving.stderr.readline()
-        assert "catches up" in line, line
-        time.sleep(delay)
+    with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:
         if "guard" in victims:
             processes.signal_to(guard.pid, guard.process, signal.SIGKILL)
-        if "haop" in victims:
-            moving.kill()
         if "pooler" in victims:
             shop.runtime.kill(Pooler.name)
-        rest = moving.stderr.read()
-    assert "haop" in victims or moving.returncode == 0, rest
+        moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)
+        output, _ = moving.communicate(timeout=240)
+    assert moving.returncode == (-signal.SIGKILL if "haop" in victims else 0), output
 
 
 def rows(cluster: Cluster) -> int:

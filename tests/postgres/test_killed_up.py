@@ -1,13 +1,8 @@
-"""`haop up` is killed at random instants, on first boot and while it converges; the next one completes.
-
-The runtimes take turns: with HAOP_SOAK=1 it is killed 30 times on each of them.
-"""
+"""`haop up` is killed, on first boot and while it converges; the next one completes."""
 
 import random
 import re
 import secrets
-import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -20,39 +15,41 @@ from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import RUNTIMES, SEED, require
+from tests.failure_points import Timer, interrupt
 
-# An `up` is killed within so many seconds: of a first boot, of a converge with a restart, of one without. Where it had
-# ended by then, that was no kill: once more, sooner.
+# A random instant is within so many seconds: of a first boot, of a converge with a restart, of one without.
 SECONDS = {"local": (3.0, 2.5, 1.0), "compose": (5.0, 6.0, 1.5)}
 ROWS = 1000
 # What a converge has to change, alternately.
 CHANGES = ("max_connections up", "a password", "max_connections down", "every password")
-
-
-def begun(cluster: Cluster) -> subprocess.Popen[str]:
-    argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "up", "--yes")
-    return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-
-
-def killed(cluster: Cluster, what: str, most: float) -> bool:
-    """Kill `haop up --yes` at a random instant; whether it had not ended by then."""
-    instant = random.uniform(0.2, max(most, 0.3))
-    process = begun(cluster)
-    try:
-        told, _ = process.communicate(timeout=instant)
-    except subprocess.TimeoutExpired:
-        process.send_signal(signal.SIGKILL)
-        told, _ = process.communicate()
-        print(f"seed {SEED}: {what}, killed after {instant:.2f} s, after: {(told.splitlines() or ['nothing'])[-1]}")
-        return True
-    assert process.returncode == 0, told
-    return False
+_CONVERGING, _RESTARTING = "haop.engines.streaming.converging", "haop.engines.streaming.restarting"
+# Where the first boot is killed; what is changed then; where the `up` that applies it is killed.
+POINTS = {
+    "initialising_and_standby_restarted": (
+        f"before {_CONVERGING}._Converging._accepts_writes", "max_connections up",
+        f"after {_RESTARTING}._stop_and_start",
+    ),
+    "no_roles_and_passwords_set_on_primary": (
+        "before set up roles", "every password", "after haop.engines.primary_setup.set_passwords",
+    ),
+    "cloning_and_primary_restarted": (
+        "before haop.engines.primary_setup.make_database", "max_connections down",
+        f"after {_RESTARTING}._stop_and_start",
+    ),
+    "not_verified_and_password_not_recorded": (
+        "before verify", "a password", "before haop.engines.passwords.remember",
+    ),
+}  # fmt: skip
+LAST = "after haop.operations.converge.restart"
 
 
 def completed(cluster: Cluster) -> Cluster:
     """The next one ends well, and the cluster is as asked for."""
-    process = begun(cluster)
-    told, _ = process.communicate(timeout=240)
+    argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "up", "--yes")
+    process = subprocess.run(
+        argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=240, check=False
+    )
+    told = process.stdout
     assert process.returncode == 0, told
     found = status.observe(cluster)
     assert found.health is Health.HEALTHY, (found.findings, told)
@@ -89,27 +86,35 @@ def as_asked_for(cluster: Cluster) -> None:
             assert link.execute("SELECT count(*), sum(id) FROM kept").fetchall() == [(ROWS, ROWS * (ROWS + 1) // 2)]
 
 
+@pytest.mark.parametrize("point", POINTS)
+def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, point):
+    boot, what, converge = POINTS[point]
+    kill_and_complete(folder, runtime, what, at=(boot, converge))
+
+
+@pytest.mark.soak
 @pytest.mark.repeated(60)
-def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder: Path, repetition: int) -> None:
+def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder, repetition):
+    """The runtimes take turns."""
     runtime, what = RUNTIMES[repetition % 2], CHANGES[repetition // 2 % len(CHANGES)]
-    require(18, runtime)
     random.seed(f"{SEED} {repetition}")
     boot, restarting, quick = SECONDS[runtime]
+    instants = [Timer(random.uniform(0, most)) for most in (boot, quick if "password" in what else restarting)]
+    kill_and_complete(folder, runtime, what, at=(LAST, LAST), sooner=instants)
+
+
+def kill_and_complete(folder, runtime, what, at, sooner=(None, None)):
+    """Kill the first `up`, and then the one that applies a change; `at` and `sooner` have a value for each."""
+    require(18, runtime)
     cluster = support.make_project(folder / "shop", runtime=runtime)
+    command = ("-C", cluster.project.root, "up", "--yes")
     try:
-        while not killed(cluster, f"{runtime} {repetition}, first boot", boot):
-            support.end(cluster)
-            boot *= 0.7
-            shutil.rmtree(folder / "shop")
-            cluster = support.make_project(folder / "shop", runtime=runtime)
+        interrupt(command, at[0], sooner=sooner[0])
         completed(cluster)
         with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
             link.execute(f"CREATE TABLE kept AS SELECT id FROM generate_series(1, {ROWS}) AS id")
-        most = quick if "password" in what else restarting
         cluster = change(cluster.project.root, what)
-        while not killed(cluster, f"{runtime} {repetition}, {what}", most):
-            most *= 0.7
-            cluster = change(cluster.project.root, what)
+        interrupt(command, at[1], sooner=sooner[1])
         as_asked_for(completed(cluster))
     except BaseException:
         support.print_logs(cluster)

@@ -110,6 +110,7 @@ def test_the_wal_that_a_rewind_discards_is_kept_and_can_be_read(shop: Cluster) -
     assert event.node == old
 
 
+@pytest.mark.core
 @only_local  # the command line and the engine know of no runtime here
 def test_a_standby_whose_slot_is_lost_is_told_to_be_rebuilt_and_is(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -208,6 +209,7 @@ def test_haop_killed_in_the_middle_of_a_rebuild_and_the_node_with_it_leaves_what
             wait_until(lambda: support.sql(shop, primary, backup), deadline=30, pause=0, waiting_for="the clone")
         finally:
             process.kill()
+    assert process.returncode == -9, "the rebuild had ended before the kill"
     shop.runtime.kill(standby)
     assert shop.runtime.state(standby).fenced
     assert up(shop, Quiet()).health is Health.HEALTHY
