@@ -53,6 +53,6 @@ def test_each_backup_that_was_kept_can_be_restored(repetition: int) -> None:
         await_archived(cluster)
         found = Store.of(cluster).read()
         (only,) = found.ranges
-        assert len(only.backups) == len(found.backups)
+        assert len(only.backups) == len(found.backups) > 0
         for each in only.backups:
             assert rows_of(cluster, Choice(each, found.timeline, (), "", each.ended)) == written, each

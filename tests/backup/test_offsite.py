@@ -23,6 +23,7 @@ from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import archived, await_archived, repository, restored, take, write
 from tests.conftest import REQUIRED, Haop
+from tests.findings import assert_outcome, backup_disk
 
 _COUNT = itertools.count(1)
 
@@ -57,6 +58,10 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
             support.end(again)
 
 
+def begin_copying(haop, cluster):
+    assert_outcome(haop("-C", str(cluster.project.root), "up", "--yes"), cluster, backup_disk(cluster))
+
+
 def copied(cluster: Cluster, *, fails: bool = False) -> Repository:
     """Copy now, not within a minute; what the backups' service then knows of it."""
     found = repository(cluster)
@@ -85,9 +90,10 @@ def place_of(cluster: Cluster) -> str:
     return offsite.store
 
 
+@pytest.mark.core
 def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
-    assert haop(*where, "up", "--yes").code in {0, 3}
+    begin_copying(haop, shop)
     take(shop)  # has only what has changed: its parent is needed, too
     write(shop, 11, 20)
     await_archived(shop)
@@ -100,8 +106,8 @@ def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, hao
     shutil.rmtree(place)
     place.mkdir()
     done = haop(*where, "up", "--from-backup", "--yes")
-    assert done.code in {0, 3}, done.err
     again = Cluster.of(shop.project)
+    assert_outcome(done, again, backup_disk(again))
     assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
     write(again, 21, 21)
     await_archived(again)
@@ -111,9 +117,8 @@ def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, hao
 
 
 def test_whatever_the_store_does_the_database_works(shop: Cluster, store: Store, haop: Haop) -> None:
-    where = ("-C", str(shop.project.root))
     env = shop.project.root / ".env"
-    assert haop(*where, "up", "--yes").code in {0, 3}
+    begin_copying(haop, shop)
     store.fault = 500
     assert "InternalError" in (copied(shop, fails=True).uncopied or "")
     write(shop, 50, 50)
@@ -132,7 +137,7 @@ def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
-    assert haop("-C", str(shop.project.root), "up", "--yes").code in {0, 3}
+    begin_copying(haop, cluster)
     copied(cluster)
     (first,) = {path.stem for path in (home / "backups").glob("*.info")}
     before = store.contents(place_of(cluster)).keys()
@@ -156,7 +161,7 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
     config = shop.project.root / "haop.toml"
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
-    assert haop("-C", str(shop.project.root), "up", "--yes").code in {0, 3}
+    begin_copying(haop, cluster)
     copied(cluster)
     before = store.contents(place_of(cluster)).keys()
     take(cluster, full=True)
@@ -169,7 +174,7 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
 
 @pytest.mark.seldom
 def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store, haop: Haop) -> None:
-    assert haop("-C", str(shop.project.root), "up", "--yes").code in {0, 3}
+    begin_copying(haop, shop)
     copied(shop)
     before = store.contents(place_of(shop))
     whole = max(before, key=lambda name: len(before[name]))
@@ -183,7 +188,7 @@ def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store,
 
 
 def test_a_bucket_of_another_cluster_is_left_alone(shop: Cluster, store: Store, haop: Haop) -> None:
-    assert haop("-C", str(shop.project.root), "up", "--yes").code in {0, 3}
+    begin_copying(haop, shop)
     copied(shop)
     before = store.contents(place_of(shop))
     Path(repository(shop), "system_identifier").write_text("7\n")

@@ -15,6 +15,7 @@ from haop.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored, take, write
 from tests.conftest import Haop, only_local
+from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
 
 TABLES = """
@@ -48,6 +49,7 @@ def ask(cluster: Cluster, statement: str) -> list[tuple[object, ...]]:
     return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
 
 
+@pytest.mark.core("local", "compose")
 def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "before").code == 0
@@ -154,6 +156,7 @@ def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) 
     assert ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
 
 
+@pytest.mark.core("local", "compose")
 def test_the_whole_cluster_goes_back_and_its_archive_goes_on(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0
@@ -162,7 +165,7 @@ def test_the_whole_cluster_goes_back_and_its_archive_goes_on(shared: Cluster, ha
     assert (plan.code, "clone the other nodes again" in plan.out) == (0, True)
     assert (50,) in ask(shared, "SELECT id FROM ledger")
     done = haop(*where, "restore", "--to-name", "good", "--yes")
-    assert done.code in {0, 3}, done.err  # 3: the repository is on the same disk
+    assert_outcome(done, shared, backup_disk(shared))
     assert ask(shared, "SELECT count(*) FROM ledger") == [(10,)]
     write(shared, 70, 70)
     await_archived(shared)
@@ -211,7 +214,7 @@ def test_who_went_back_too_far_can_go_forward_again(shared: Cluster, haop: Haop)
     assert haop(*where, "restore-point", "late").code == 0
     segment()
     write(shared, 1003, 1003)
-    assert haop(*where, "restore", "--to-time", early, "--yes").code in {0, 3}
+    assert_outcome(haop(*where, "restore", "--to-time", early, "--yes"), shared, backup_disk(shared))
     write(shared, 1004, 1004)
     await_archived(shared)
     assert {1001, 1004} == {row for row in restored(shared, Target()) if row > 1000}
@@ -221,7 +224,7 @@ def test_who_went_back_too_far_can_go_forward_again(shared: Cluster, haop: Haop)
     schema = done.out.split(".")[0]
     assert ask(shared, f"SELECT id FROM {schema}.ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
     done = haop(*where, "restore", "--to-name", "late", "--yes")
-    assert done.code in {0, 3}, done.err
+    assert_outcome(done, shared, backup_disk(shared))
     assert ask(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
     write(shared, 1005, 1005)
     await_archived(shared)
@@ -261,12 +264,13 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(runtime: str, hao
         env = cluster.project.root / ".env"
         env.write_text(re.sub(r"(?m)^POSTGRES_PASSWORD=.*$", "POSTGRES_PASSWORD=another", env.read_text()))
         done = haop(*where, "up", "--from-backup", "--yes")
-        assert done.code in {0, 3}, done.err
         again = Cluster.of(cluster.project)
+        assert_outcome(done, again, backup_disk(again))
         assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
         up(again, Quiet())
 
 
+@pytest.mark.quick
 @only_local  # what the command says needs no servers
 def test_without_a_repository_it_says_how_to_get_one(runtime: str, haop: Haop) -> None:
     assert haop("init", "plain", "--runtime", runtime).code == 0

@@ -21,6 +21,7 @@ from haop.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take, write
 from tests.conftest import SEED, Haop, only_local
+from tests.findings import assert_outcome, backup_disk
 from tests.guard.clients import clients
 from tests.support import Quiet
 
@@ -145,6 +146,7 @@ def test_an_archive_that_is_not_there_proves_nothing(shared: Cluster) -> None:
     up(shared, Quiet())
 
 
+@pytest.mark.core
 def test_all_nodes_are_lost_and_no_acknowledged_write(runtime: str, haop: Haop) -> None:
     with archived(runtime, more=ZERO_LOSS) as cluster:
         take(cluster)
@@ -158,7 +160,7 @@ def test_all_nodes_are_lost_and_no_acknowledged_write(runtime: str, haop: Haop) 
         where = ("-C", str(cluster.project.root))
         assert haop(*where, "down", "--volumes", "--yes").code == 0
         done = haop(*where, "up", "--from-backup", "--yes")
-        assert done.code in {0, 3}, done.err
+        assert_outcome(done, Cluster.of(cluster.project), backup_disk(cluster))
         assert len(at_work.acknowledged()) > 10
         assert not at_work.lost()
 

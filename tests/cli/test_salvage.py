@@ -11,6 +11,8 @@ from haop.project import Project, load
 from tests import support
 from tests.conftest import Haop
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def shop(folder: Path) -> Project:
@@ -53,7 +55,7 @@ def test_only_what_was_named_is_removed_and_only_when_confirmed(shop: Project, h
     ):  # fmt: skip
         done = haop("-C", "shop", "salvage", "remove", *refused)
         assert done.code == 2, refused
-        assert "hint: " in done.err or "90d" in done.err
+        assert ("90d" if "soon" in refused else "hint: ") in done.err, refused
         assert names() == before
     done = haop("-C", "shop", "salvage", "remove", "--older", "90d", "--yes")
     assert done.code == 0, done.err

@@ -10,6 +10,7 @@ import pytest
 
 from haop.operations.cluster import Cluster
 from tests import support
+from tests.findings import assert_succeeded
 
 HAOP = (sys.executable, "-m", "haop")
 # Whatever locales a machine has: Latin-1 as `LC_ALL=es_ES` has it, and ASCII also for files and paths.
@@ -41,11 +42,13 @@ def run(shop: Cluster, terminal: str, *arguments: str) -> "subprocess.CompletedP
 def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
     for command in (
         ("status",), ("check",), ("doctor",), ("up",), ("--verbose", "status"), ("guard", "status"), ("dsn",),
-        ("drill", "list"), ("render", "--check"), ("-C", "/nowhere/ñandú→", "status"), ("--help",),
+        ("drill", "list"), ("render", "--check"), ("--help",),
     ):  # fmt: skip
         done = run(shop, terminal, *command)
-        assert done.returncode in {0, 2, 3}, (command, done)
+        assert_succeeded(" ".join(command), done)
         assert b"Traceback" not in done.stderr, done.stderr
+    refused = run(shop, terminal, "-C", "/nowhere/ñandú→", "status")
+    assert (refused.returncode, b"Traceback" in refused.stderr) == (2, False), refused.stderr
 
 
 @pytest.mark.parametrize("terminal", ["ascii", pytest.param("latin-1", marks=pytest.mark.seldom)])

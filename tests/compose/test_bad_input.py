@@ -81,6 +81,7 @@ def test_a_context_that_is_not_there(shop: Cluster, folder: Path) -> None:
     refused_apart(folder, "-C", "shop", "up", says=says, env={**environment, "DOCKER_CONTEXT": "nowhere"})
 
 
+@pytest.mark.core("other-user")
 def test_an_engine_that_may_not_be_asked(folder: Path, other_user: dict[str, Any]) -> None:
     os.chown(folder, other_user["user"], other_user["group"])
     who = {**other_user, "env": {**os.environ, "HOME": str(folder)}}
@@ -300,7 +301,7 @@ def test_a_password_that_the_volumes_do_not_know(haop: Haop, folder: Path) -> No
         edit(env, "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=another")
         (cluster.project.state / "secrets" / "superuser_password").unlink()
         done = stacks.apart(folder, "-C", "shop", "up", seconds=90)
-        assert done.code not in {0, 3}
+        assert done.code == 1, done.err
         assert done.err.count("error: ") == 1
         assert "the server rejects the password in .env" in done.err
         edit(env, "^POSTGRES_PASSWORD=.*", f"POSTGRES_PASSWORD={own.postgres_password}")

@@ -1,10 +1,13 @@
 """An operator who is in the group docker, and not root, can do everything."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from haop.project import load
 from tests import support
@@ -17,6 +20,7 @@ LIFE = (
 )  # fmt: skip
 
 
+@pytest.mark.core("other-user")
 def test_a_member_of_the_group_docker_needs_no_root(folder: Path, other_user: dict[str, Any]) -> None:
     """Every file is that user's, and the engine's answers are enough."""
     socket = Path(os.environ.get("DOCKER_HOST", "/var/run/docker.sock").removeprefix("unix://"))
@@ -30,10 +34,12 @@ def test_a_member_of_the_group_docker_needs_no_root(folder: Path, other_user: di
     name, first = f"shop-operator-{os.getpid()}", support.free_ports(3)
     made = haop("init", "shop", "--runtime", "compose", "--name", name, "--first-port", str(first))
     assert made.returncode == 0, made.stderr
+    config = folder / "shop" / "haop.toml"  # the drill's verdict must not depend on how busy this machine is
+    config.write_text(re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text()))
     try:
         for command in LIFE:
             done = haop("-C", "shop", *command.split(maxsplit=2))
-            assert done.returncode in {0, 3}, (command, done.stdout, done.stderr)
+            assert done.returncode == 0, (command, done.stdout, done.stderr)
         root = load(folder / "shop").root
         assert {path.lstat().st_uid for path in root.rglob("*")} == {other_user["user"]}
     finally:

@@ -76,6 +76,7 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
 }
 
 
+@pytest.mark.core("compose")
 @pytest.mark.parametrize("where", SHOWN)
 def test_no_secret_is_shown_by_docker(shop: Cluster, where: str) -> None:
     look, word = SHOWN[where]
@@ -236,8 +237,9 @@ def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes
     assert stacks.compose(cluster, "config", "--quiet") == "", "no warning either"
     services = stacks.compose(cluster, "config", "--services").split()
     assert sorted(services) == sorted(stacks.services(cluster))
-    for line in re.findall(r"file: (\S*\.haop/secrets/\S+)", stacks.compose(cluster, "config")):
-        assert Path(line).is_file()
+    files = re.findall(r"file: (\S*\.haop/secrets/\S+)", stacks.compose(cluster, "config"))
+    assert files
+    assert [file for file in files if not Path(file).is_file()] == []
 
 
 # --- Who has the rights of postgres in a container
@@ -293,6 +295,7 @@ def test_a_client_without_tls_is_refused_where_haop_toml_asks_for_it(shop: Clust
 # --- Hardening
 
 
+@pytest.mark.core("compose")
 def test_containers_have_no_more_rights_than_they_need(shop: Cluster) -> None:
     for service in stacks.services(shop):
         host = stacks.inspect(shop, service)["HostConfig"]
@@ -304,6 +307,7 @@ def test_containers_have_no_more_rights_than_they_need(shop: Cluster) -> None:
         assert ("/run/haop" in host.get("Tmpfs", {})) == (service != "redis")
 
 
+@pytest.mark.core("compose")
 def test_servers_do_not_run_as_root(shop: Cluster) -> None:
     for service, user in USERS.items():
         assert stacks.execute(shop, service, "stat -c %U /proc/1").strip() == user
@@ -324,6 +328,7 @@ def test_containers_are_restarted_stopped_and_logged_as_asked_for(shop: Cluster)
             assert found["Config"]["StopTimeout"] == 120
 
 
+@pytest.mark.core("compose")
 def test_ports_are_published_on_loopback_alone(shop: Cluster) -> None:
     ports = {node.name: ("5432/tcp", node.port) for node in shop.project.spec.nodes}
     ports |= {name: ("6379/tcp", addon.port) for name, addon in shop.project.spec.sidecars.items()}

@@ -42,6 +42,7 @@ def delete_data(cluster: Cluster, node: str) -> None:
     support.by_hand(cluster, node, 'until rm -rf "$PGDATA"/*; do :; done')  # the server is writing there
 
 
+@pytest.mark.core("local", "compose")
 @pytest.mark.parametrize("fault", [kill, stop_by_someone_else, hang, delete_data], ids=lambda fault: fault.__name__)
 def test_a_primary_that_is_gone_is_replaced_and_nothing_that_it_acknowledged_is_lost(
     shop: Cluster, fault: Callable[[Cluster, str], None]
@@ -72,6 +73,7 @@ def test_a_container_that_is_removed_is_replaced(shop: Cluster) -> None:
     assert not at_work.lost()
 
 
+@pytest.mark.core("compose")
 @only_compose  # processes have no network that could be cut
 def test_a_primary_that_nobody_reaches_is_replaced_and_takes_no_write_alone(shop: Cluster) -> None:
     old = support.primary_of(shop)
@@ -102,7 +104,7 @@ def test_a_session_that_is_killed_is_no_reason_to_fail_over_but_three_in_a_minut
         at_work.await_writes()
         await_whole(shop)
     assert not at_work.lost()
-    assert "crashed 3 times" in events(shop, "guard failover")[-1] or "exit" in events(shop, "guard failover")[-1]
+    assert "crashed 3 times" in events(shop, "guard failover")[-1]
 
 
 def crash(cluster: Cluster, node: str) -> None:

@@ -99,7 +99,7 @@ def promoted_only_when_the_loss_is_accepted(shop: Cluster, old: str, standby: st
     assert "--accept-loss" in refused.err
     assert shop.engine.observe().standbys[0].server.role is Role.STANDBY
     done = haop("-C", root, "failover", "--to", standby, "--accept-loss", "--yes")
-    assert done.code in {0, 3}, done.err  # 3: nobody follows
+    assert done.code == 3, done.out + done.err  # promoted, but WAL is missing
     assert support.primary_of(shop) == standby
 
 

@@ -11,6 +11,7 @@ from haop.operations.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, await_archived, restored, take, write
 from tests.conftest import Haop, require_compose
+from tests.findings import assert_outcome, backup_disk
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +54,7 @@ def test_the_whole_cluster_goes_back_and_its_archive_goes_on(haop: Haop, shop: C
     known = rows(shop)
     write(shop, 50, 60)
     done = haop(*where, "restore", "--to-name", "before", "--yes")
-    assert done.code in {0, 3}, done.err
+    assert_outcome(done, shop, backup_disk(shop))
     assert rows(shop) == known
     write(shop, 70, 70)
     await_archived(shop)
@@ -69,7 +70,7 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(haop: Haop, shop:
     beside = haop(*where, "up", "--yes")
     assert (beside.code, "haop up --from-backup" in beside.err) == (2, True), beside.err
     done = haop(*where, "up", "--from-backup", "--yes")
-    assert done.code in {0, 3}, done.err
+    assert_outcome(done, shop, backup_disk(shop))
     assert rows(shop) == known
     write(shop, 80, 80)
     await_archived(shop)

@@ -21,6 +21,7 @@ from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import Haop
+from tests.findings import assert_succeeded
 
 # A command in a process that tells which paths it opens, makes, renames, removes, or changes the owner of.
 WATCHED = """
@@ -61,7 +62,7 @@ def lived() -> Iterator[tuple[Cluster, list[str]]]:
                 argv = (sys.executable, "-P", "-c", WATCHED, str(root), str(told), *command.split(maxsplit=2))
                 done = subprocess.run(argv, capture_output=True, text=True, check=False)
                 print(command, done.stderr)  # whole, where it fails
-                assert done.returncode in {0, 3}, command
+                assert_succeeded(command, done)
             yield cluster, _whole(root, told.read_text().splitlines())
         finally:
             support.end(cluster)

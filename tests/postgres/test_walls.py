@@ -33,6 +33,7 @@ from haop.runtimes import processes, working_directory
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import require
+from tests.findings import assert_succeeded
 
 _CLEARTEXT = b"R" + struct.pack("!ii", 8, 3)  # AuthenticationCleartextPassword
 _SSL = struct.pack("!ii", 8, 80877103)
@@ -66,6 +67,7 @@ class Impostor:
         self._listener.close()
 
 
+@pytest.mark.quick
 def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
     """A program of the servers' user would give commands to root's shell."""
     program = "from haop.process import run, watch; a = ('sh', '-c', 'true </dev/tty'); {}(a{})"
@@ -82,6 +84,7 @@ def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
         assert b"/dev/tty: No such device or address" in said
 
 
+@pytest.mark.quick
 def test_ctrl_c_ends_what_haop_runs(folder: Path) -> None:
     """It has no terminal of its own, and may have begun something else."""
     script = f"trap 'echo cleaned > {folder}/told; exit' INT; sleep 300 & echo $! > {folder}/pid; wait"
@@ -150,7 +153,7 @@ def test_programs_that_haop_toml_names_never_run_as_root(folder: Path) -> None:
         for command in ("up", "doctor", "psql -c SELECT", "status", "down"):
             argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), *command.split())
             done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd="/")
-            assert done.returncode in {0, 3}, (command, done.stderr)
+            assert_succeeded(command, done)
         told = ran.read_text().splitlines()
         assert len(told) > 5, "they did run"
         assert [line for line in told if line.startswith("0 ")] == []
@@ -231,6 +234,7 @@ def test_what_others_have_a_hand_in_decides_nothing(folder: Path, somebody: int)
         victim.kill()
 
 
+@pytest.mark.core("other-user")
 def test_root_becomes_who_owns_the_folder(folder: Path, other_user: dict[str, Any]) -> None:
     """What lies there may have been put there for root to run, to write or to tell."""
     cluster = support.make_project(folder / "shop")

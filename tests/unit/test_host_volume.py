@@ -66,11 +66,11 @@ def test_what_is_written_takes_the_room_that_was_kept(near: HostVolume, volume: 
 def test_what_is_written_goes_through_no_link(near: HostVolume, volume: Path, name: str) -> None:
     secret = volume.parent / "secret"
     (volume / name).symlink_to(secret)
-    try:
-        near.write(DATA / "pgdata.fence", "fenced\n", DATA / "pgdata.room")
-    except OutOfReachError:
-        assert name == "pgdata.room"
+    if name == "pgdata.room":
+        with pytest.raises(OutOfReachError):
+            near.write(DATA / "pgdata.fence", "fenced\n", DATA / "pgdata.room")
     else:
+        near.write(DATA / "pgdata.fence", "fenced\n", DATA / "pgdata.room")
         assert (volume / "pgdata.fence").read_text() == "fenced\n"
     assert secret.read_text() == "of the machine"
 
