@@ -17,7 +17,9 @@ FROM $BASE
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY fault.py metrics.py watch.py /opt/haop/
+COPY fault.py metrics.py rewind.py watch.py /opt/haop/
+RUN chmod 755 /opt/haop/rewind.py
+ENV PATRONI_POSTGRESQL_BIN_PG_REWIND=/opt/haop/rewind.py
 USER 999
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/opt/patroni/bin/patroni", "/etc/haop/patroni.yml"]

@@ -25,7 +25,7 @@ _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "watch.py")
+_BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "rewind.py", "watch.py")
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 SHARED = {
     "max_connections": "100", "max_locks_per_transaction": "64", "max_prepared_transactions": "0",

@@ -1,0 +1,47 @@
+"""A primary that is killed under load rejoins by a rewind, although its last checkpoint is beyond wal_keep_size."""
+
+import pytest
+
+from haop.errors import HaopError
+from haop.operations import failover, rejoin
+from tests import disks, support
+from tests.conftest import only_local
+from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
+
+
+def ignore(*_):
+    pass
+
+
+def fail_over_under_load(shop):
+    write_under_load(shop, "db1", "db2")
+    shop.runtime.kill("db1")
+    failover.execute(shop, None, ignore)
+    write_segments(shop, "db2", 1)
+
+
+@pytest.mark.core
+def test_a_primary_killed_under_load_is_rewound(runtime, folder):
+    with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
+        fail_over_under_load(shop)
+        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        await_rows(shop, "db1", 7)
+        assert support.by_hand(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
+
+
+@only_local  # the node script is the same in a container
+def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
+    if problem := disks.no_disks():
+        pytest.skip(problem)
+    settings = {**SETTINGS, "wal_recycle": "off"}  # pg_rewind copies the primary's spare segments, too
+    shop = support.make_project(folder / "shop", runtime=runtime, parameters=settings)
+    with disks.small_disks(shop, ["db1"], folder), support.running(shop):
+        fail_over_under_load(shop)
+        disks.fill(shop, "db1")
+        support.by_hand(shop, "db1", 'truncate --size=-64K "$PGDATA.filler"')  # for the fence marker and the log
+        with pytest.raises(HaopError, match="No space left on device"):
+            rejoin.execute(shop, "db1", ignore)
+        assert not shop.runtime.state("db1").needs_rebuild
+        disks.clear(shop, "db1")
+        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        await_rows(shop, "db1", 7)
