@@ -191,6 +191,17 @@ class Containers(Contents):
         Returns:
             The output if the program failed; None if it succeeded or the image is not on this machine.
         """
+        code, output = self.run_once(image, argv, (path, text)) or (0, "")
+        return " / ".join(output.splitlines()[-3:]) if code else None
+
+    def run_once(
+        self, image: str, argv: list[str], file: tuple[PurePosixPath, str] | None = None
+    ) -> tuple[int, str] | None:
+        """Run a program of an image as its user postgres in a temporary container, with a file if one is given.
+
+        Returns:
+            Its exit code and output; None if the image is not on this machine.
+        """
         with translated(f"run {argv[0]} of {image}"):
             try:
                 container = self.client.create_container(
@@ -199,13 +210,13 @@ class Containers(Contents):
             except NotFound:
                 return None
             try:
-                self.client.put_archive(container["Id"], str(path.parent), packed({path: text}))
+                if file:
+                    self.client.put_archive(container["Id"], str(file[0].parent), packed(dict([file])))
                 self.client.start(container["Id"])
                 code = self.client.wait(container["Id"])["StatusCode"]
-                output = self.client.logs(container["Id"]).decode(errors="replace").strip()
+                return code, self.client.logs(container["Id"]).decode(errors="replace").strip()
             finally:
                 self.client.remove_container(container["Id"], force=True, v=True)
-        return " / ".join(output.splitlines()[-3:]) if code else None
 
     def log(self, service: str, since: datetime | None, *, follow: bool, last: int | None = None) -> Iterator[str]:
         """The lines of a container's log; with `last`, only that many from the end."""
@@ -239,6 +250,14 @@ class Containers(Contents):
             except NotFound:
                 return False
         return True
+
+    def image_environment(self, image: str) -> Sequence[str]:
+        """The variables that an image sets, as NAME=value; none if it is not on this machine."""
+        with translated(f"inspect the image {image}"):
+            try:
+                return self.client.inspect_image(image)["Config"].get("Env") or ()  # type: ignore[no-untyped-call]
+            except NotFound:
+                return ()
 
     def digest(self, image: str) -> str:
         """The registry's digest of the image with this ID; the ID if it came from no registry."""
@@ -275,6 +294,7 @@ class Containers(Contents):
         if labels.get(IDENTITY) != self.identity and not (not labels and self._has_made(name)):
             raise Refused(
                 f"the volume {volume} does not belong to this cluster",
-                hint="another cluster or a user created it: rename this cluster in haop.toml, or remove the volume",
+                hint="if it has this cluster's data, restore the .env that it was created with; if another cluster or "
+                "a user created it, rename this cluster in haop.toml",
             )
         return True

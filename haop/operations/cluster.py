@@ -17,7 +17,7 @@ from haop.model.spec import node_image
 from haop.model.table import nearest
 from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, Secrets
-from haop.runtimes.base import Runtime, Unattended
+from haop.runtimes.base import RunsImages, Runtime, Unattended
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +111,11 @@ class Cluster:
     def guarded(self) -> bool:
         """Whether a guard is to watch it: haop.toml enables the guard, and the engine does not promote by itself."""
         return self.project.spec.guard.enabled and self.engine.keeper is not None
+
+    def check_image(self) -> None:
+        """Refuse an image of another major version than `haop.toml` names, before a node is stopped or cloned."""
+        if isinstance(self.runtime, RunsImages):
+            self.runtime.check_image()
 
     def require_node(self, name: str) -> str:
         """Return the name, if there is a node with that name.

@@ -48,6 +48,7 @@ def successor(old: Cluster, folder: Path, wishes: Wishes) -> Project:
         _require_successor(project, old, wishes)
     elif wishes.hosts:
         _primary(old)
+        old.check_image()
         project = write_project(folder, _files(old, folder, wishes))
     else:
         raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")

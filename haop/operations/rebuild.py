@@ -17,6 +17,7 @@ def plan(cluster: Cluster, node: str, *, from_backup: bool = False) -> str:
         Refused: there is no such node, or it is the primary; or no backup can be restored.
         NoPrimary: there is no primary to clone.
     """
+    cluster.check_image()
     plan = cluster.engine.rebuild(cluster.require_node(node)).plan
     if from_backup:
         if cluster.project.spec.places:

@@ -52,6 +52,7 @@ def plan(cluster: Cluster, target: Target) -> Plan:
     """
     store = Store.of(cluster)
     _require_hosts(cluster)
+    cluster.check_image()
     if not (primary := cluster.engine.observe().primary):
         hint = "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup"
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
@@ -155,6 +156,7 @@ def begin(cluster: Cluster, progress: Progress) -> None:
     """
     spec, runtime = cluster.project.spec, cluster.runtime
     _require_hosts(cluster)
+    cluster.check_image()
     if left := [node.name for node in spec.nodes if runtime.state(node.name).state is not State.ABSENT]:
         hint = "to restore a cluster that has data: haop restore"
         raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)

@@ -204,6 +204,14 @@ class Unattended(Protocol):
 
 
 @runtime_checkable
+class RunsImages(Protocol):
+    """A runtime whose PostgreSQL programs are those of an image."""
+
+    def check_image(self) -> None:
+        """Refuse an image of another major version than `haop.toml` names."""
+
+
+@runtime_checkable
 class Equipped(Protocol):
     """A runtime whose PostgreSQL programs are on this machine."""
 

@@ -16,7 +16,7 @@ from haop.errors import HaopError
 from haop.model.endpoint import Endpoint
 from haop.model.service import ENDED, Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
-from haop.runtimes import container_logs, container_scripts, markers, secret_files
+from haop.runtimes import container_logs, container_scripts, container_version, markers, secret_files
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.container_data import ContainerData
 from haop.runtimes.container_making import is_node
@@ -89,6 +89,11 @@ class ComposeRuntime:
         from haop.runtimes import container_checks  # noqa: PLC0415 - only needed before a start
 
         container_checks.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
+
+    def check_image(self) -> None:
+        """See `RunsImages`; also refuse a version that the running containers were not created for."""
+        container_version.check_image(self._spec, self.stack.containers)
+        container_version.check_running(self._spec, self.stack.containers)
 
     def provide(self, services: Mapping[str, Service]) -> None:
         """Write the files below `.haop/secrets` that compose.yaml mounts."""

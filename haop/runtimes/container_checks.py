@@ -6,11 +6,11 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError, Refused
-from haop.model.containers import layout
-from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
+from haop.model.spec import ClusterSpec, node_image
 from haop.postgres.log import complaints
 from haop.project import CONFIG, Project
-from haop.runtimes import processes
+from haop.runtimes import container_version, processes
+from haop.runtimes.base import Step
 from haop.sidecars import registry
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ def published(spec: ClusterSpec) -> dict[str, int]:
 
 
 def check(project: Project, containers: "Containers", identity: str, settings: str) -> None:
-    """Refuse an unusable Docker, resources of another cluster, ports in use, and invalid settings.
+    """Refuse an unusable Docker, resources of another cluster, ports in use, a wrong image, invalid settings.
 
     Raises:
         Refused: with the reason.
@@ -51,6 +51,8 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
         containers.volume_exists(name)
     for name, volume in spec.adopted.items():
         check_adopted(containers.client, name, volume)
+    container_version.check_image(spec, containers)
+    container_version.check_running(spec, containers)
     for name, port in published(spec).items():
         _check_port(containers, name, port)
     if spec.parameters:
@@ -62,10 +64,13 @@ def hash_of(container: Mapping[str, Any]) -> str:
     return str(container["Config"]["Labels"].get("com.docker.compose.config-hash"))
 
 
-def check_data(spec: ClusterSpec, containers: "Containers", data: PurePosixPath, cluster: PurePosixPath) -> None:
+def check_data(
+    spec: ClusterSpec, containers: "Containers", data: PurePosixPath, cluster: PurePosixPath, step: Step
+) -> None:
     """Refuse volumes of stopped containers with data of another major version or another cluster.
 
-    The first 8 bytes of the control file are the system identifier (pg_control.h).
+    The first 8 bytes of the control file are the system identifier (pg_control.h). A node without that file is left to
+    its script, which refuses to start it.
 
     Raises:
         Refused: names the volume.
@@ -74,16 +79,12 @@ def check_data(spec: ClusterSpec, containers: "Containers", data: PurePosixPath,
         found = containers.inspect(node.name)
         if not found or found["State"]["Running"]:
             continue
-        volume = node.volume or f"{spec.name}_{node.name}"
-        version = _version(containers, node.name, spec.postgres, data)
-        if version and version != str(spec.postgres):
-            raise Refused(
-                f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
-                hint=f"set postgres = {version} in haop.toml; to upgrade, dump and restore into a new cluster",
-            )
+        container_version.place_data(spec, containers, node.name, data, step)
         ours = (containers.read(node.name, cluster / "system_identifier") or b"").decode(errors="replace").strip()
         control = containers.read(node.name, data / "global" / "pg_control") or b""
-        if ours and version and str(system := int.from_bytes(control[:8], sys.byteorder)) != ours:
+        system = int.from_bytes(control[:8], sys.byteorder) if len(control) >= 8 else 0
+        if ours and system and str(system) != ours:
+            volume = node.volume or f"{spec.name}_{node.name}"
             raise Refused(
                 f"the volume {volume} belongs to another cluster (system identifier {system}, not {ours})",
                 hint=f"save what you need from it, then: docker compose -p {spec.name} down; docker volume rm {volume}",
@@ -109,18 +110,6 @@ def explained(error: HaopError, images: Sequence[str]) -> HaopError:
             hint="rename the cluster in haop.toml, or remove the network",
         )
     return error
-
-
-def _version(containers: "Containers", name: str, postgres: int, data: PurePosixPath) -> str:
-    """The major version of a volume's data, in the folder of any version's image; "" if the volume has none."""
-    mount = PurePosixPath(layout(postgres).mount)
-    places = [
-        data,
-        mount / "pgdata",
-        *(mount / f"{n}/docker" for n in POSTGRES_VERSIONS),
-    ]
-    found = next((place for place in places if containers.size(name, place / "PG_VERSION") is not None), None)
-    return (containers.read(name, found / "PG_VERSION") or b"").decode(errors="replace").strip() if found else ""
 
 
 def _check_port(containers: "Containers", name: str, port: int) -> None:

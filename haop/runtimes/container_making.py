@@ -9,7 +9,7 @@ from haop.model.containers import layout
 from haop.model.service import Service
 from haop.model.spec import node_image
 from haop.project import Project
-from haop.runtimes import container_logs, secret_files
+from haop.runtimes import container_logs, container_version, secret_files
 from haop.runtimes.base import Step
 from haop.sidecars import registry
 
@@ -66,7 +66,8 @@ class ContainerMaking:
             pull = f"pull {', '.join(images)}; " if images else ""
             with step(f"{pull}create containers") as say:
                 self._up(*due, say=say)
-        container_checks.check_data(self._spec, self._containers, self._data, self._cluster)
+        container_version.check_image(self._spec, self._containers)  # it may have been pulled only now
+        container_checks.check_data(self._spec, self._containers, self._data, self._cluster, step)
         return running
 
     def require_nothing_outside(self, names: Iterable[str]) -> None:

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.clock import SYSTEM_CLOCK
-from haop.errors import HostSilent, Refused
+from haop.errors import HaopError, HostSilent, Refused
 from haop.hosts import reach
 from haop.model.hosts import HostSpec
 from haop.model.service import Service
@@ -114,10 +114,18 @@ class HostStack:
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
         if self.containers.read(service.name, FILES / _DIGEST) == digest.encode():
             return False
-        owner = int(service.user) if service.user and service.user.isdecimal() else 0
+        owner = _owner(service.user)
         self.containers.put(service.name, FILES, packed(shared, owner, 0o444))
         self.containers.put(service.name, FILES, packed({**secrets, _DIGEST: digest}, owner))
         return True
+
+    def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
+        """Change one of the files that `provide` has written; its next call writes them all again."""
+        found, content = self.containers.inspect(service), self.containers.read(service, FILES / file)
+        if not found or not content:
+            raise HaopError(f"{service} has no file {FILES / file}", hint="haop up")
+        changed = {_DIGEST: "", file: change(content.decode())}
+        self.containers.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
 
 
 def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostSilent]:
@@ -152,3 +160,7 @@ def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
             entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server sees from it that it has to read the file again
             archive.addfile(entry, io.BytesIO(content))
     return packed.getvalue()
+
+
+def _owner(user: str | None) -> int:
+    return int(user) if user and user.isdecimal() else 0

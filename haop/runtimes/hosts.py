@@ -21,7 +21,7 @@ from haop.model.placing import ports_on
 from haop.model.service import Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.model.spec import node_image
 from haop.project import Project
-from haop.runtimes import container_logs, container_scripts, host_faults, shared_files
+from haop.runtimes import container_logs, container_scripts, container_version, host_faults, shared_files
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.breakable_hosts import BreakableHosts
 from haop.runtimes.host_stack import HostStack, on_each
@@ -82,12 +82,19 @@ class HostsRuntime(BreakableHosts):
         def check(stack: HostStack) -> None:
             stack.containers.check_all()
             stack.require_free_ports(ports_on(stack.host, self._places, self._spec.nodes))
+            if self._nodes_of(stack):
+                container_version.check_image(self._spec, stack.containers)
             if self._spec.parameters:
                 check_settings(stack.containers, node_image(self._spec), settings)
             shared.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))
 
         on_each(self._stacks, check)
         shared_files.settle(self._project, max(shared, key=lambda each: each.version, default=None))
+
+    def check_image(self) -> None:
+        """See `RunsImages`. Silent hosts are left out."""
+        stacks = {name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}
+        on_each(stacks, lambda stack: container_version.check_image(self._spec, stack.containers))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Build or pull images, create volumes and containers, write files; running containers are not changed."""
@@ -99,6 +106,8 @@ class HostsRuntime(BreakableHosts):
             for name in (name for name, wanted in beside.items() if not wanted):
                 self._remove(stack, name)
             outdated.extend(stack.create(own, say))
+            for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
+                container_version.check_image(self._spec, stack.containers, image)
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
@@ -109,6 +118,10 @@ class HostsRuntime(BreakableHosts):
         with step("create containers") as say:
             on_each(self._stacks, partial(make, say=say))
         return outdated
+
+    def amend(self, name: str, file: str, change: Callable[[str], str]) -> None:
+        """Change a file of a service until the next `create`."""
+        self._stack(name).amend(name, file, change)
 
     def run_script(self, service: Service, *arguments: str) -> str:
         """In the service's container."""

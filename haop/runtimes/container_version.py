@@ -1,0 +1,102 @@
+"""The major version of PostgreSQL in containers: `haop.toml`, the image and the data in the volumes must agree."""
+
+import re
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
+
+from haop.errors import Refused
+from haop.model.containers import layout
+from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
+from haop.runtimes.base import Step
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+# The data directory is renamed last, so that an interrupted move is repeated, and never leaves a fence marker behind.
+_MOVE = """
+mkdir -p "${TO%/*}"
+if [ -d "$TO" ]; then rmdir "$TO"; fi
+for each in "$FROM".*; do if [ -e "$each" ]; then mv "$each" "$TO${each#"$FROM"}"; fi; done
+sync -f "${TO%/*}"
+mv "$FROM" "$TO"
+sync -f "$TO"
+"""
+
+
+def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:
+    """Refuse an image whose PostgreSQL has another major version than `haop.toml`, if the image is on that machine.
+
+    Args:
+        spec: the cluster.
+        containers: of the machine.
+        built: an image that was built from the nodes' image, to check in its place.
+
+    Raises:
+        Refused: names both versions.
+    """
+    image = built or node_image(spec)
+    if f"PG_MAJOR={spec.postgres}" in containers.image_environment(image):
+        return
+    # Patroni runs the programs in the folder of the version, and an image may have several; node.sh uses PATH.
+    folder = f"/usr/lib/postgresql/{spec.postgres}/bin:" if spec.places else ""
+    _, output = containers.run_once(image, ["sh", "-c", f'PATH="{folder}$PATH" postgres --version']) or (0, "")
+    if (found := re.search(r"\(PostgreSQL\) (\d+)", output)) and int(found[1]) != spec.postgres:
+        raise Refused(
+            f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
+            hint=f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
+            f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}",
+        )
+
+
+def check_running(spec: ClusterSpec, containers: "Containers") -> None:
+    """Refuse a version whose data directory is not that of the running nodes: haop would not find their files.
+
+    Raises:
+        Refused: names the node.
+    """
+    wanted = PurePosixPath(layout(spec.postgres).data).parent
+    for node in spec.nodes:
+        if not (found := containers.inspect(node.name)) or not found["State"]["Running"]:
+            continue
+        data = dict(entry.partition("=")[::2] for entry in found["Config"]["Env"])["PGDATA"]
+        if PurePosixPath(data).parent != wanted:
+            raise Refused(
+                f"{node.name} runs with its data in {data}; with postgres = {spec.postgres} they are in {wanted}",
+                hint="set postgres back, run haop down, then change it",
+            )
+
+
+def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
+    """Refuse data of another major version in a stopped node's volume; move those of this version to `data`.
+
+    They are in another version's folder if the cluster was created while `postgres` did not match the image.
+
+    Raises:
+        Refused: names the volume.
+    """
+    if not (place := _find(spec, containers, name, data)):
+        return
+    version = (containers.read(name, place / "PG_VERSION") or b"").decode(errors="replace").strip()
+    if version and version != str(spec.postgres):
+        volume = spec.node(name).volume or f"{spec.name}_{name}"
+        raise Refused(
+            f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
+            hint=f"set postgres = {version} in haop.toml; to upgrade, dump and restore into a new cluster",
+        )
+    if version and place != data:
+        from haop.docker.apart import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
+
+        with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
+            for _ in run_apart(
+                containers, node_image(spec), ("sh", "-euc", _MOVE), say, folders={}, beside=name,
+                environment={"FROM": str(place), "TO": str(data)}, capabilities=("DAC_OVERRIDE", "FOWNER"),
+            ):  # fmt: skip
+                pass
+
+
+def _find(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
+    """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
+    mount = PurePosixPath(layout(spec.postgres).mount)
+    layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)
+    places = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
+    return next((place for place in places if containers.size(name, place / "PG_VERSION") is not None), None)

@@ -1,0 +1,86 @@
+"""The image of the nodes must have the major version that haop.toml names."""
+
+import pytest
+
+from haop.model.service import State
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.cli.test_bad_input import edit
+from tests.compose import stacks
+from tests.conftest import require_compose
+
+
+def declare(cluster, postgres, image):
+    config = cluster.project.root / "haop.toml"
+    edit(config, "^postgres = .*", f"postgres = {postgres}")
+    edit(config, '^(# )?image = "postgres:.*', f'image = "{image}"')
+    return Cluster.of(load(cluster.project.root))
+
+
+@pytest.mark.parametrize("deployment", ["compose", "hosts"])
+def test_up_refuses_an_image_of_another_major_version(folder, haop, deployment):
+    require_compose()
+    shop = declare(support.make_project(folder / "shop", runtime=deployment, postgres=18), 18, "postgres:17")
+    try:
+        done = haop("-C", "shop", "up")
+        assert done.code == 2, done.err
+        assert "the image postgres:17 has PostgreSQL 17; haop.toml says postgres = 18" in done.err
+        assert stacks.left(shop.project.spec.name) == []
+    finally:
+        if stacks.left(shop.project.spec.name):
+            support.end(shop)
+
+
+def test_the_node_script_initialises_nothing_with_another_major_version(folder):
+    """As with `docker compose up`, without haop."""
+    shop = declare(support.make_project(folder / "shop", runtime="compose", postgres=18), 18, "postgres:17")
+    stacks.rendered(shop)
+    with stacks.ended(shop):
+        shop.runtime.start(shop.services()["db1"])
+        refusal = "refuse: the programs are of PostgreSQL 17; haop.toml says 18"
+        wait_until(lambda: refusal in support.streaming(shop).last_decision("db1"), deadline=60, waiting_for=refusal)
+        shop.runtime.stop("db1")
+        assert shop.runtime.state("db1").state is State.ABSENT
+
+
+@pytest.mark.parametrize(("declared", "actual"), [(18, 17), (17, 18)])
+def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(folder, haop, declared, actual):
+    shop = support.make_project(folder / "shop", runtime="compose", postgres=actual)
+    with support.running(shop):
+        support.sql(shop, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
+        assert haop("-C", "shop", "down").code == 0
+        places = {17: "pgdata", 18: "18/docker"}
+        for node in ("db1", "db2"):  # where a haop without this check has put the data
+            stacks.docker(
+                "run", "--rm", "--volume", f"{shop.project.spec.name}_{node}:/volume", "--workdir", "/volume",
+                "--entrypoint", "sh", "postgres:18", "-ec",
+                f"mkdir -p 18; mv {places[actual]} {places[declared]}; echo note >{places[declared]}.note",
+            )  # fmt: skip
+        declare(shop, declared, f"postgres:{actual}")
+        for command in (["up"], ["restart", "--yes"], ["rebuild", "db2", "--yes"], ["switchover", "--yes"]):
+            done = haop("-C", "shop", *command)
+            assert (done.code, f"set postgres = {actual} in haop.toml" in done.err) == (2, True), done.err
+        assert haop("-C", "shop", "down").code == 0
+        mended = declare(shop, actual, f"postgres:{actual}")
+        done = haop("-C", "shop", "up")
+        assert done.code == 0, done.err
+        for node in ("db1", "db2"):
+            assert support.sql(shop, node, "SELECT answer FROM kept") == [(42,)]
+            assert support.by_hand(mended, node, 'cat "$PGDATA.note"') == "note\n", "fence markers move, too"
+
+        declare(shop, declared, f"postgres:{declared}")
+        done = haop("-C", "shop", "up", "--yes")
+        declare(shop, actual, f"postgres:{actual}")
+        assert (done.code, "set postgres back, run haop down" in done.err) == (2, True), done.err
+
+
+def test_a_missing_control_file_is_not_taken_for_another_cluster(folder, haop):
+    with stacks.up_and_running(folder / "shop") as shop:
+        shop.runtime.stop("db2")
+        support.by_hand(shop, "db2", 'rm "$PGDATA/global/pg_control"')
+        done = haop("-C", "shop", "up")
+        assert "global/pg_control is missing or unreadable" in done.out + done.err
+        assert "volume rm" not in done.out + done.err
+        assert haop("-C", "shop", "rebuild", "db2", "--yes").code == 0
