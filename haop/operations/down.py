@@ -16,8 +16,7 @@ from haop.runtimes.base import Unattended
 def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[str], None]) -> tuple[str, ...]:
     """Stop all services; with `volumes`, also delete the data. Returns the services that were stopped.
 
-    The primary stops before the standbys, so that they receive all its WAL, the shutdown checkpoint included. If the
-    engine promotes by itself, the standbys stop first: one of them would take over.
+    The primary stops before the standbys, so that they receive all its WAL, the shutdown checkpoint included.
 
     Raises:
         Refused: an adopted volume would be kept, but without the newest data; or a removed container has data outside
@@ -36,7 +35,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
     by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
     if cluster.engine.promotes_itself and (primary := cluster.engine.observe().primary):
-        by_role = [*(name for name in by_role if name != primary.name), primary.name]  # else a standby would take over
+        # The engine keeps only the nodes of haop.toml from taking over, so the others stop before the primary.
+        by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
     if guarding.stop(cluster.project) or order:
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import last_primary, restoring, shared_settings, voting
+from haop.engines.patroni import last_primary, restoring, shared_settings, shutdown, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary
 from haop.model.service import Kind, Service, State
@@ -42,6 +42,7 @@ class Converging:
         shared_settings.require_unsealed(self._nodes)
         restoring.complete(self._nodes)
         first = self._start_last_primary()
+        shutdown.allow_promotion(self._nodes)
         started = (*first, *self.start(Kind.NODE))
         with self._progress.step("wait for a primary"):
             wait_until(self.primary, deadline=_LEADER_SECONDS, pause=0.1, waiting_for="Patroni to choose a primary",

@@ -6,7 +6,17 @@ from contextlib import contextmanager
 from haop.control.audit import record
 from haop.engines import verifying
 from haop.engines.base import Note, ignored
-from haop.engines.patroni import converging, moves, replacing, restarting, restoring, shared_settings, troubles, voting
+from haop.engines.patroni import (
+    converging,
+    moves,
+    replacing,
+    restarting,
+    restoring,
+    shared_settings,
+    shutdown,
+    troubles,
+    voting,
+)
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
@@ -61,8 +71,8 @@ class PatroniEngine(PatroniNodes):
         return converging.Converging(self, services, progress).run()
 
     def stop(self, node: str) -> None:
-        """Patroni ends its server cleanly, and gives up the leader's key."""
-        self.runtime.stop(node)
+        """Patroni ends its server cleanly. No other node is promoted until the next `haop up`."""
+        shutdown.stop(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Settings that take effect when a server starts."""

@@ -1,0 +1,61 @@
+"""Stops a Patroni cluster, the primary first: the standbys then receive all its WAL, but must not be promoted.
+
+Patroni's pause would also prevent that, but a paused Patroni does not shut its server down, and the pause would stay in
+etcd. So the other nodes get the tag `nofailover`, which is in their configuration files until the next `haop up`.
+"""
+
+import json
+from contextlib import suppress
+
+from haop.engines.patroni.control import PatroniNodes
+from haop.errors import HaopError
+from haop.model.service import State
+from haop.runtimes.hosts import HostsRuntime
+from haop.waiting import wait_until
+
+_SETTINGS = "patroni.yml"
+_RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
+
+
+def stop(nodes: PatroniNodes, name: str) -> None:
+    """Stop a node without a failover. A node that cannot be kept from a promotion is stopped before it."""
+    others = [node.name for node in nodes.spec.nodes if node.name != name]
+    running = [other for other in others if nodes.runtime.state(other).state in {State.RUNNING, State.PAUSED}]
+    candidates = [other for other in running if not _forbid_promotion(nodes, other)]
+    for each in (*candidates, name):
+        nodes.runtime.stop(each)
+
+
+def allow_promotion(nodes: PatroniNodes) -> None:
+    """Have nodes that an interrupted `haop down` has left running read their files, which `haop up` has restored."""
+    for node in nodes.spec.nodes:
+        with suppress(HaopError):
+            if nodes.runtime.state(node.name).state is State.RUNNING and _is_forbidden(nodes, node.name):
+                nodes.request(node.name, "/reload")
+
+
+def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
+    """Returns whether its Patroni has the tag."""
+    assert isinstance(nodes.runtime, HostsRuntime), "Patroni runs on hosts"
+
+    def has_reloaded() -> bool:
+        nodes.look_now(name)
+        return _is_forbidden(nodes, name)
+
+    try:
+        if not _is_forbidden(nodes, name):
+            nodes.runtime.amend(name, _SETTINGS, _with_tag)
+            nodes.request(name, "/reload")
+            wait_until(has_reloaded, deadline=_RELOAD_SECONDS, pause=0.1, waiting_for=f"Patroni of {name} to reload")
+    except HaopError:
+        return False
+    return True
+
+
+def _is_forbidden(nodes: PatroniNodes, name: str) -> bool:
+    state = nodes.ask(name, "/patroni").body
+    return isinstance(state, dict) and bool(state.get("tags", {}).get("nofailover"))
+
+
+def _with_tag(settings: str) -> str:
+    return json.dumps({**json.loads(settings), "tags": {"nofailover": True}}, indent=1)

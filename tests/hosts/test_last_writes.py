@@ -1,0 +1,86 @@
+"""Under Patroni the last writes of a primary survive `haop down`, and do not prevent its rewind after a kill."""
+
+import pytest
+
+from haop.model.health import Health
+from haop.model.service import State
+from haop.operations.cluster import Cluster
+from haop.operations.down import down
+from haop.operations.up import up
+from haop.progress import UNSEEN
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import require_compose
+from tests.hosts.support import Writer
+from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
+
+
+@pytest.fixture(scope="module")
+def shop():
+    require_compose()
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime="hosts", nodes=2, parameters=SETTINGS)
+        with support.running(made) as cluster:
+            yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _logs(shop):
+    """Pytest shows them if the test has failed."""
+    yield
+    support.print_logs(Cluster.of(shop.project))
+
+
+def test_up_after_down_starts_the_last_primary_first(haop, shop):
+    root, primary = str(shop.project.root), support.primary_of(shop)
+    assert haop("-C", root, "down").code == 0
+    done = haop("-C", root, "up")
+    assert done.code == 0, done.err
+    assert f"start {primary}, the last primary" in done.out + done.err
+    assert support.primary_of(shop) == primary
+
+
+def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
+    """The last primary does not start, so Patroni promotes the standby."""
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    with Writer(shop, []) as writer:
+        stopped = down(shop, UNSEEN, volumes=False, say=print)
+    start = shop.runtime.start
+    with monkeypatch.context() as late:
+        late.setattr("haop.engines.patroni.converging._FIRST_SECONDS", 0)
+        late.setattr(shop.runtime, "start", lambda service: None if service.name == primary else start(service))
+        up(shop, UNSEEN)
+    rows = support.sql(shop, standby, "SELECT n FROM moved", database="shop")
+    assert up(shop, UNSEEN).health is Health.HEALTHY
+    assert set(writer.acknowledged) - {n for (n,) in rows} == set()
+    assert stopped == (primary, standby)
+
+
+def test_an_interrupted_down_promotes_no_standby_and_up_allows_failovers_again(shop):
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    shop.engine.stop(primary)
+    declined = "not allowed to promote"
+    wait_until(
+        lambda: any(declined in line.message for line in shop.runtime.logs([standby])),
+        deadline=30, pause=0.5, waiting_for=f"{standby} to decline the promotion",
+    )  # fmt: skip
+    assert (shop.engine.observe().primary, shop.runtime.state(primary).state) == (None, State.STOPPED)
+    assert up(shop, UNSEEN).health is Health.HEALTHY
+    assert support.primary_of(shop) == primary
+    wait_until(lambda: "tags" not in shop.engine.ask(standby, "/patroni").body, deadline=30, waiting_for="the reload")
+
+
+def test_a_primary_killed_under_load_is_rewound(shop):
+    old, new = support.primary_of(shop), support.standby_of(shop)
+    write_under_load(shop, old, new)
+    # Patroni advances the slots on a standby in each of its loops.
+    behind = "SELECT 1 FROM pg_replication_slots WHERE pg_last_wal_replay_lsn() - restart_lsn > 2 ^ 24"
+    wait_until(lambda: not support.sql(shop, new, behind), deadline=60, pause=0.5, waiting_for="the slots to advance")
+    shop.runtime.kill(old)
+    wait_until(lambda: shop.engine.observe().primary, deadline=60, pause=0.2, waiting_for="the promotion")
+    write_segments(shop, new, 1)
+    support.sql(shop, new, "CHECKPOINT")
+    shop.runtime.start(shop.services()[old])
+    shop.engine.await_streaming(frozenset({old}), 90, hurry=True)
+    await_rows(shop, old, 7)
+    assert any("pg_rewind exit code=0" in line.message for line in shop.runtime.logs([old]))
