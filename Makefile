@@ -2,6 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 STAMP := .venv/.installed
+PYTEST := $(BIN)/python -m pytest --instafail --durations 10
 
 .DEFAULT_GOAL := help
 .PHONY: help demo check test matrix soak lint lock bench pictures clean
@@ -16,24 +17,21 @@ $(STAMP): pyproject.toml
 	$(BIN)/python -m compileall -q haop
 	@touch $(STAMP)
 
-# Three machines with a Docker engine each: beside them, other tests would measure an overloaded machine.
-THREE_HOSTS := tests/hosts/test_three_hosts.py
-
 demo: $(STAMP) ## A real failover, from nothing, in a temporary folder
 	$(BIN)/haop demo --web
 
-check: lint ## The quick loop: lint, decisions, commands, and one cluster that loses its primary
-	$(BIN)/python -m pytest --numprocesses 2 -m quick tests/unit tests/cli
+check: lint ## Lint, types, and every test without a server
+	$(PYTEST) --numprocesses 2 --tier quick
 
-test: $(STAMP) ## What this machine can test, but for the longest tests, three at a time; repeated tests run 3 times
-	$(BIN)/python -m pytest --numprocesses 3 --instafail --durations 20 --ignore $(THREE_HOSTS)
-	$(BIN)/python -m pytest --durations 5 $(THREE_HOSTS)
+test: $(STAMP) ## Those tests, and one on real servers for each promise of the README
+	$(PYTEST) --numprocesses 3 --tier quick --tier local
 
-matrix: $(STAMP) ## Those, too; each behaviour on both runtimes and on the oldest and the newest PostgreSQL
-	HAOP_MATRIX=1 $(BIN)/python -m pytest --numprocesses 2 --durations 20
+# Both go on where they were interrupted; PIECE=tests/backup runs a part.
+matrix: $(STAMP) ## Every test, on each runtime and on the oldest and the newest PostgreSQL
+	$(PYTEST) --numprocesses 2 --resume matrix.jsonl $(PIECE)
 
-soak: $(STAMP) ## The repeated tests at full count, and the next HAOP_SOAK_HISTORIES=50 random histories
-	HAOP_SOAK=1 $(BIN)/python -m pytest --numprocesses 2 --timeout 3000 -m "repeated or soak"
+soak: $(STAMP) ## Repeated tests at full count, kills at random instants, the next HAOP_SOAK_HISTORIES=50 random histories
+	HAOP_SOAK=1 $(PYTEST) --numprocesses 2 --resume soak-tests.jsonl --timeout 4000 -m "repeated or soak or soak_only" $(PIECE)
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 	$(BIN)/ruff format --check .
@@ -52,7 +50,7 @@ lock: $(STAMP) ## Pin by hash what haop and its demo application are installed w
 	$(BIN)/pip --python .venv/.locked/bin/python install --quiet --require-hashes --requirement requirements.txt
 	$(BIN)/cyclonedx-py environment .venv/.locked --pyproject pyproject.toml --output-reproducible --output-file sbom.cdx.json
 
-bench: $(STAMP) ## Every benchmark, both sides in one run
+bench: $(STAMP) ## The benchmarks that need one quiet machine; rewrites their tables
 	$(BIN)/python -m benchmarks.all
 
 pictures: $(STAMP) ## The pictures in README.md, from a real run

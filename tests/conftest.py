@@ -1,18 +1,15 @@
-"""What this machine has, which tests run and in which order, the seed, and what tests share."""
+"""What this machine has, the seed, and the fixtures that all tests share."""
 
 import fcntl
 import gc
 import os
 import pwd
 import random
-import re
 import shutil
 import signal
 import subprocess
 import sys
 import warnings
-import zlib
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
@@ -25,35 +22,18 @@ from haop.cli.app import app
 from haop.errors import HaopError
 from haop.timings import TIME_SCALE
 from tests import support
+from tests.tiers.groups import group
+from tests.tiers.versions import NEWEST, OLDEST
 
 # In the environment, so that tests which run beside each other have the same.
 os.environ.pop("COLUMNS", None)  # what haop prints is as wide wherever tests run
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
-MAJORS = (15, 18)
+MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")
 # Of a test that uses `runtime`: what it says can be said of processes alone; its comment gives the reason.
 only_local = pytest.mark.parametrize("runtime", ["local"], indirect=True)
 # Of containers alone: processes have no limits, and nothing stands beside them.
 only_compose = pytest.mark.parametrize("runtime", ["compose"], indirect=True)
-# What `make test` tests on containers, and all else on processes: whole modules, because each makes a cluster for its
-# tests. These use what containers have of their own: how they end and are kept from starting, their files and networks.
-ON_CONTAINERS = {
-    "tests/backup/test_restore", "tests/cli/test_leaks", "tests/guard/test_bad_days", "tests/postgres/test_archiving",
-    "tests/postgres/test_fence", "tests/postgres/test_lost_folder", "tests/postgres/test_one_assessment",
-    "tests/postgres/test_outside", "tests/postgres/test_rejoin",
-}  # fmt: skip
-# What `make check` tests (-m quick): tests/unit, but for three modules that take as long as all others; of the modules
-# below, what uses none of these fixtures, which start servers; and one cluster's life: started, its primary killed, a
-# standby promoted, the old primary a standby again.
-QUICK: dict[str, set[str]] = {
-    "tests/cli/test_commands.py": {"shop"},
-    "tests/cli/test_docs.py": set(), "tests/cli/test_salvage.py": set(), "tests/cli/test_steps.py": set(),
-    "tests/cli/test_widths.py": set(),
-}  # fmt: skip
-LONG = {"tests/unit/test_decide_search.py", "tests/unit/test_trail.py", "tests/unit/test_wal.py"}
-ONE_LIFE = "tests/cli/test_commands.py::test_failover_and_rejoin_by_hand"
-# `make matrix` and `make soak`: every test on every runtime and version that it is for.
-ALL_COMBINATIONS = bool(os.environ.get("HAOP_MATRIX") or os.environ.get("HAOP_SOAK"))
 SOAK = bool(os.environ.get("HAOP_SOAK"))
 REQUIRED = set(filter(None, os.environ.get("HAOP_REQUIRE", "").split(",")))
 
@@ -67,7 +47,7 @@ def pytest_configure() -> None:
 @pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Tests on servers wait a quarter as long where a wait is policy."""
-    as_shipped = item.get_closest_marker("default_timings") or item.nodeid.startswith(("tests/unit/", "haop/"))
+    as_shipped = item.get_closest_marker("default_timings") or item.get_closest_marker("quick")
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
@@ -97,7 +77,7 @@ def pytest_report_header() -> list[str]:
 
 @pytest.hookimpl(optionalhook=True)  # of the plugin that runs tests beside each other
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
-    """Which tests run one after the other: those that share a cluster, and those of commands that choose ports."""
+    """Tests that share a cluster run one after the other."""
     from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
     class Groups(LoadScopeScheduling):  # type: ignore[misc]
@@ -105,20 +85,6 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
             return group(nodeid)
 
     return Groups(config, log)
-
-
-def group(nodeid: str) -> str:
-    """The module with its runtime; of a test that is repeated on clusters of its own, every second one.
-
-    >>> group("tests/cli/test_lock.py::test_a"), group("tests/drills/test_a.py::test_b[compose-kill-18]")
-    ('tests/cli', 'tests/drills/test_a.py compose')
-    """
-    module, _, name = nodeid.partition("::")
-    if module.startswith("tests/cli/"):
-        return "tests/cli"
-    runtime = re.search(r"[-\[](local|compose|hosts)[-\]]", name)
-    turn = re.search(r"\[(\d+)\]$", name)
-    return f"{module} {runtime[1] if runtime else int(turn[1]) % 2 if turn else ''}"
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -132,62 +98,6 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         times = marker.args[0] if os.environ.get("HAOP_SOAK") else min(3, marker.args[0])
         metafunc.fixturenames.append("repetition")
         metafunc.parametrize("repetition", range(times))
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Marks what `make check` runs."""
-    module = item.nodeid.partition("::")[0]
-    starts_servers = QUICK.get(module)
-    without = starts_servers is not None and starts_servers.isdisjoint(getattr(item, "fixturenames", ()))
-    is_unit = module.startswith("tests/unit/") and module not in LONG
-    if without or is_unit or item.nodeid == ONE_LIFE:
-        item.add_marker("quick")
-
-
-@pytest.hookimpl(trylast=True)  # after -k and -m: of what was asked for, something runs
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """What holds on both runtimes, and on two versions, is tested on one of them, always the same; `seldom` is not."""
-    if ALL_COMBINATIONS:
-        return
-    seldom = {item for item in items if item.get_closest_marker("seldom")}
-    named = {item for item in seldom if {item.nodeid, item.nodeid.partition("[")[0]} & {*config.args}}
-    left_out = seldom - named if len(seldom) < len(items) else set()
-    alternatives = defaultdict(list)
-    for item in items:
-        alternatives[behaviour(item.nodeid, combination(item))].append(item)
-    left_out |= {item for name, group in alternatives.items() for item in group if item is not one_of(group, name)}
-    config.hook.pytest_deselected(items=list(left_out))
-    items[:] = [item for item in items if item not in left_out]
-
-
-def combination(item: pytest.Item) -> dict[str, Any]:
-    """The runtime and the version of PostgreSQL that a test asks for; of each, only where it takes it from here."""
-    given = item.callspec.params if isinstance(item, pytest.Function) and hasattr(item, "callspec") else {}
-    return {name: given[name] for name in ("runtime", "major") if name in given}
-
-
-def behaviour(nodeid: str, where: dict[str, Any]) -> str:
-    """The test without where it runs.
-
-    >>> behaviour("test_a.py::test_b[local-kill-pg15]", {"runtime": "local", "major": 15})
-    'test_a.py::test_b[kill]'
-    """
-    name, _, values = nodeid.partition("[")
-    without = {*map(str, where.values()), f"pg{where.get('major')}"}
-    return f"{name}[{'-'.join(value for value in values[:-1].split('-') if value not in without)}]"
-
-
-def one_of(alternatives: list[pytest.Item], name: str) -> pytest.Item:
-    """Of those that can run here always the same; on processes, which cost half as much, but for some modules."""
-    possible = [item for item in alternatives if is_here(**combination(item))] or alternatives
-    wanted = "compose" if name.partition(".py::")[0] in ON_CONTAINERS else "local"
-    chosen = [item for item in possible if combination(item).get("runtime") == wanted] or possible
-    return chosen[zlib.crc32(name.encode()) % len(chosen)]
-
-
-def is_here(runtime: str = "local", major: int | None = None) -> bool:
-    """Whether this machine has what a test of that runtime and version needs."""
-    return not compose_lacks() if runtime != "local" else major is None or major in support.available()
 
 
 @pytest.fixture(autouse=True)

@@ -38,7 +38,6 @@ def happen(cluster: Cluster, event: str) -> None:
 
 
 @pytest.mark.repeated(20)
-@pytest.mark.seldom
 def test_each_backup_that_was_kept_can_be_restored(repetition: int) -> None:
     runtime, major = RUNTIMES[repetition % 2], (18, 15)[repetition // 2 % 2]
     random.seed(f"{SEED} {repetition}")

@@ -86,7 +86,7 @@ def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     interrupt_and_recover(shared, haop, command, at, number=number)
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
 def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(shared, haop, repetition):

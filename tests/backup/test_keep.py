@@ -78,6 +78,7 @@ def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
     assert re.findall(r"(?m)^delete .*--min-age (\S+)", done.stdout) == ages
 
 
+@pytest.mark.core
 def test_nothing_is_pruned_until_the_unit_is_clear(runtime, haop):
     with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
         root, home = str(clear.project.root), repository(clear)

@@ -156,7 +156,6 @@ def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store
     assert store.contents(place_of(cluster)).keys() >= before
 
 
-@pytest.mark.seldom
 def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, haop: Haop) -> None:
     config = shop.project.root / "haop.toml"
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
@@ -172,7 +171,6 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
     assert store.contents(place_of(cluster)).keys() > before
 
 
-@pytest.mark.seldom
 def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store, haop: Haop) -> None:
     begin_copying(haop, shop)
     copied(shop)

@@ -33,6 +33,7 @@ def fail_over(cluster: Cluster) -> None:
     up(cluster, Quiet())
 
 
+@pytest.mark.core
 def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: int) -> None:
     with archived(runtime, postgres=major) as cluster:
         wanted: list[tuple[Target, int]] = []

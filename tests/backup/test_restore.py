@@ -68,7 +68,6 @@ def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Hao
     assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
 
 
-@pytest.mark.seldom
 def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluster, haop: Haop) -> None:
     """Nothing of today changes; and nobody who may create a table can make haop run anything."""
     where = ("-C", str(shared.project.root))

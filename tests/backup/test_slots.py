@@ -45,7 +45,6 @@ def fail_over(cluster: Cluster, primary: str) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(_SECONDS + 600)
-@pytest.mark.seldom
 def test_they_hold_back_little_for_an_hour_of_load_with_failovers(runtime: str) -> None:
     chance, written, most = random.Random(SEED), list[tuple[float, int]](), dict[str, int]()
     with archived(runtime, nodes=3, durability="sync", guard=True) as cluster:

@@ -376,6 +376,7 @@ def test_nothing_heavy_is_imported_before_it_is_needed(folder: Path, option: str
 # --- On a running cluster: what is printed, and where
 
 
+@pytest.mark.core("local", "user")
 def test_json_is_all_that_is_on_standard_output(haop: Haop, shop: Cluster) -> None:
     status = haop("-C", "shop", "status", "--json")
     assert status.code == 0
@@ -392,6 +393,7 @@ def test_json_is_all_that_is_on_standard_output(haop: Haop, shop: Cluster) -> No
     assert haop("-C", "shop", "status", "--watch", "--json").code == 2
 
 
+@pytest.mark.core
 def test_up_ends_with_what_dsn_prints(haop: Haop, shop: Cluster) -> None:
     assert haop("-C", "shop", "up").out.splitlines()[-1].strip() == haop("-C", "shop", "dsn").out.strip()
 
@@ -413,6 +415,7 @@ def test_quiet_asks_nothing_blindly_and_still_reminds(
     assert "haop up" in capsys.readouterr().err
 
 
+@pytest.mark.core("local", "user")
 def test_failover_and_rejoin_by_hand(haop: Haop, shop: Cluster) -> None:
     shop.runtime.kill("db1")
     assert haop("-C", "shop", "status").code == 4
@@ -499,6 +502,7 @@ def log_entries(haop: Haop, *options: str) -> list[dict[str, str]]:
     return [json.loads(line) for line in done.out.splitlines()]
 
 
+@pytest.mark.core("local", "user")
 def test_logs_are_merged_by_time(haop: Haop, shop: Cluster) -> None:
     for node in ("db2", "db1", "db2"):
         fail_on(shop, node, "in_turn")
@@ -510,6 +514,7 @@ def test_logs_are_merged_by_time(haop: Haop, shop: Cluster) -> None:
     assert any("up done" in entry["message"] for entry in entries if entry["node"] == "haop")
 
 
+@pytest.mark.core
 def test_logs_of_one_node_a_level_a_time(haop: Haop, shop: Cluster) -> None:
     fail_on(shop, "db2", "early")
     assert {entry["node"] for entry in log_entries(haop, "--node", "db2")} == {"db2"}
@@ -579,6 +584,7 @@ def test_following_the_logs_sees_what_is_new(folder: Path, shop: Cluster) -> Non
         child.stderr.close()
 
 
+@pytest.mark.core("local", "user")
 def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> None:
     events = [json.loads(line) for line in haop("-C", "shop", "events", "--json").out.splitlines()]
     actions = [event["action"] for event in events]
@@ -602,6 +608,7 @@ def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> 
 # --- Roles
 
 
+@pytest.mark.core
 def test_the_replication_role_replicates_and_does_nothing_else(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
     for database in ("postgres", "template1", "shop"):
@@ -627,6 +634,7 @@ def test_the_rewind_role_has_its_functions(shop: Cluster) -> None:
             link.execute("SELECT * FROM pg_authid")
 
 
+@pytest.mark.core
 def test_the_monitor_sees_and_changes_nothing(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
     for database in ("postgres", "shop"):
@@ -636,6 +644,7 @@ def test_the_monitor_sees_and_changes_nothing(shop: Cluster) -> None:
                 link.execute("CREATE TABLE public.mine ()")
 
 
+@pytest.mark.core
 def test_the_owner_owns_the_database_and_is_no_superuser(shop: Cluster) -> None:
     spec, primary = shop.project.spec, support.primary_of(shop)
     question = f"SELECT datdba::regrole::text FROM pg_database WHERE datname = '{spec.database}'"

@@ -63,6 +63,7 @@ def psql(folder: Path, *arguments: str, stdin: str = "") -> support.Finished:
 # --- psql
 
 
+@pytest.mark.core
 def test_psql_is_the_owners_or_the_superusers_on_the_node_that_was_meant(folder: Path, shop: Cluster) -> None:
     ask = "SELECT current_user, current_database(), pg_is_in_recovery(), inet_server_port()"
     for where, answer in (
@@ -136,6 +137,7 @@ def connects(cluster: Cluster, *, read: bool, conninfo: str = "", **parameters: 
         assert link.execute("SELECT name FROM fruit").fetchone() == ("pear",)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("read", [False, True], ids=["write", "read"])
 def test_libpq_django_and_sqlalchemy_really_connect(haop: Haop, shop: Cluster, read: bool) -> None:
     options = ("--read",) if read else ()
@@ -265,6 +267,7 @@ def test_the_shell_completes_commands_and_nodes(folder: Path, shop: Cluster) -> 
     assert complete("haop", "rejoin", "", cwd=folder) == []
 
 
+@pytest.mark.quick
 def test_the_shells_part_of_it_is_printed() -> None:
     argv = (sys.executable, "-c", "from haop.cli.app import main; main()", "--show-completion", "zsh")
     environment = {**os.environ, "_TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION": "1"}
@@ -284,6 +287,7 @@ def psql_superuser(shop: Cluster) -> Iterator[None]:
     config.write_text(before)
 
 
+@pytest.mark.core
 def test_permission_denied_names_the_setting(folder: Path, shop: Cluster) -> None:
     setting = "psql_superuser = true under [compatibility]"
     for arguments, script, code in ((("-c", "CREATE ROLE clerk"), "", 1), ((), "TABLE pg_authid;\nSELECT 1;\n", 0)):
@@ -299,6 +303,7 @@ def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Clu
     assert done.stdout == "".join(f"{n}\nafter {n}\n" for n in range(200))
 
 
+@pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
 def test_the_setting_gives_the_superuser_and_the_schema_public(folder: Path, shop: Cluster) -> None:
     """Whatever search_path the owner has given to the database."""
@@ -311,6 +316,7 @@ def test_the_setting_gives_the_superuser_and_the_schema_public(folder: Path, sho
     assert (done.code, done.out, done.err) == (0, "postgres|pear\n", "")
 
 
+@pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
 def test_the_setting_refuses_overloads_of_the_owner(folder: Path, shop: Cluster) -> None:
     with support.connect(shop, "db1", shop.accounts.application) as owner:

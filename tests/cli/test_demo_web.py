@@ -70,7 +70,6 @@ def test_ctrl_c_in_the_drill_ends_the_application_too(folder: Path) -> None:
     nothing_is_left(folder, port)
 
 
-@pytest.mark.seldom
 def test_kept_it_says_in_its_last_line_how_to_end_both(folder: Path) -> None:
     with demonstrated(folder, "--keep") as process:
         said, _ = process.communicate(timeout=120)

@@ -96,6 +96,7 @@ def leaks(text: str, secrets: dict[str, str]) -> list[str]:
     ]  # fmt: skip
 
 
+@pytest.mark.core
 def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
     """up, a drill by way of failover and rejoin, psql, dsn, and every --json there is."""
     every = {"log_statement": "all", "log_min_duration_statement": "0", "log_parameter_max_length": "-1"}

@@ -87,6 +87,7 @@ def another_haop(root: Path) -> Iterator[subprocess.Popen[str]]:
             os.kill(server, signal.SIGKILL)
 
 
+@pytest.mark.core("local", "user")
 def test_a_second_haop_is_refused_at_once_and_told_whose_turn_it_is(haop: Haop, shop: Cluster) -> None:
     with another_haop(shop.project.root) as other:
         for command in CHANGES:
@@ -144,6 +145,7 @@ def test_a_refused_command_leaves_nothing(haop: Haop, shop: Cluster) -> None:
     assert not shop.project.state.exists()
 
 
+@pytest.mark.core("other-user")
 def test_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) -> None:
     """Who may not write there is told so, or whose haop is at work; a stale lock of another user is replaced."""
     state = shop.project.state

@@ -24,6 +24,7 @@ def commands() -> list[str]:
     return [line.removeprefix("$ ") for line in block[1].splitlines()]
 
 
+@pytest.mark.core("local", "compose")
 @pytest.mark.default_timings
 def test_the_tour_runs_as_printed_and_leaves_nothing_running(folder: Path, runtime: str) -> None:
     """With the runtime that `haop init` chooses where an engine answers, and with the one that it chooses elsewhere."""

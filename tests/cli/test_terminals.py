@@ -51,7 +51,7 @@ def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
     assert (refused.returncode, b"Traceback" in refused.stderr) == (2, False), refused.stderr
 
 
-@pytest.mark.parametrize("terminal", ["ascii", pytest.param("latin-1", marks=pytest.mark.seldom)])
+@pytest.mark.parametrize("terminal", ["ascii", "latin-1"])
 def test_a_drill_gives_its_verdict(shop: Cluster, terminal: str) -> None:
     done = run(shop, terminal, "drill", "failover", "--yes")
     assert done.returncode == 0, done.stdout + done.stderr

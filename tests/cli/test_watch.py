@@ -49,6 +49,7 @@ class Terminal:
         os.write(self._ours, key.encode())
 
 
+@pytest.mark.core
 @only_local  # the screen has never heard of containers
 def test_the_screen_shows_the_last_minute_and_a_log(runtime: str) -> None:
     with support.folder() as folder, support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:

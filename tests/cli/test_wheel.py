@@ -13,6 +13,8 @@ from haop import __version__
 from haop.postgres.binaries import installation
 from tests import support
 
+pytestmark = pytest.mark.usefixtures("default_ports")
+
 CHECKOUT = Path(__file__).parents[2]
 
 

@@ -99,6 +99,7 @@ def kept(haop: Haop, project: Path, container: str, volume: str) -> None:
     assert found["Name"] == "no"
 
 
+@pytest.mark.core("compose")
 def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
     """POSTGRES_USER with a password file, an init script, settings in three places, a second database."""
     name, port = f"adopt17-{os.getpid()}", support.free_ports(3)
@@ -207,7 +208,6 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
         kept(haop, project, name, name)
 
 
-@pytest.mark.seldom
 def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> None:
     """A bind mount, no POSTGRES_USER: the application goes on as the superuser, haop gets a role beside it."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)

@@ -205,9 +205,7 @@ def test_a_volume_that_somebody_else_made(refused: Refusals, shop: Cluster, volu
     assert nothing_was_made(shop)
 
 
-@pytest.mark.parametrize(
-    ("here", "wanted", "image"), [(15, 16, "postgres:15"), pytest.param(18, 15, None, marks=pytest.mark.seldom)]
-)
+@pytest.mark.parametrize(("here", "wanted", "image"), [(15, 16, "postgres:15"), (18, 15, None)])
 def test_volumes_of_another_major_version(folder: Path, haop: Haop, here: int, wanted: int, image: str | None) -> None:
     with stacks.up_and_running(folder / "shop", postgres=here) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
@@ -248,7 +246,7 @@ def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    [("up",), pytest.param(("down",), marks=pytest.mark.seldom), ("down", "--volumes", "--yes")],
+    [("up",), ("down",), ("down", "--volumes", "--yes")],
     ids=["up", "down", "down-volumes"],
 )
 def test_another_folder_with_the_same_name(refused: Refusals, folder: Path, command: tuple[str, ...]) -> None:
@@ -327,9 +325,7 @@ def test_an_image_that_is_not_there_ends_nothing_that_runs(live: Cluster, haop: 
     assert haop("-C", str(root), "status").code == 0
 
 
-@pytest.mark.parametrize(
-    "which", ["both", *(pytest.param(name, marks=pytest.mark.seldom) for name in ("replication", "apps"))]
-)
+@pytest.mark.parametrize("which", ["both", "replication", "apps"])
 def test_a_node_that_was_disconnected_by_hand_is_named_and_mended_by_up(live: Cluster, haop: Haop, which: str) -> None:
     name = live.project.spec.name
     networks = {"replication": [f"{name}-replication"], "apps": [name], "both": [name, f"{name}-replication"]}[which]
@@ -349,7 +345,6 @@ def test_a_node_that_was_disconnected_by_hand_is_named_and_mended_by_up(live: Cl
         assert stacks.execute(live, "db1", f"getent hosts {known}")
 
 
-@pytest.mark.seldom
 def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: Path, haop: Haop) -> None:
     def small(made: Cluster) -> Cluster:
         edit(config(made), "^# memory = .*", 'memory = "128m"')

@@ -3,8 +3,6 @@
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests import support
 from tests.conftest import Haop, require_compose
 
@@ -13,7 +11,6 @@ def docker(*arguments: str) -> str:
     return subprocess.run(("docker", *arguments), check=True, capture_output=True, text=True).stdout
 
 
-@pytest.mark.seldom
 def test_a_clone_that_finds_no_room_is_removed_and_the_next_up_completes(folder: Path, haop: Haop) -> None:
     require_compose()
     cluster = support.make_project(folder / "shop", runtime="compose", postgres=15)

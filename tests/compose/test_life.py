@@ -216,7 +216,7 @@ def redis_says(port: int, *commands: str) -> str:
         return answer
 
 
-@pytest.mark.parametrize("durability", [pytest.param("async", marks=pytest.mark.seldom), "sync"])
+@pytest.mark.parametrize("durability", ["async", "sync"])
 def test_a_new_cluster_boots_without_haop_and_up_finds_nothing_to_do(folder: Path, haop: Haop, durability: str) -> None:
     name, port = f"boot{random.randrange(10**6)}", support.free_ports(2)
     made = haop("init", "shop", "--name", name, "--runtime", "compose", "--durability", durability, "--first-port",
@@ -383,7 +383,6 @@ def test_a_node_that_waits_for_a_primary_stops_when_asked(folder: Path) -> None:
         ends_by_itself(cluster, "db2")
 
 
-@pytest.mark.seldom
 def test_a_node_that_clones_from_a_primary_that_hangs_stops_when_asked(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         support.sql(cluster, "db1", "CREATE TABLE large AS SELECT repeat('x', 500) FROM generate_series(1, 300000)")
@@ -404,7 +403,7 @@ def exists(kind: str, name: str) -> bool:
     return stacks.ask(kind, "inspect", name).returncode == 0
 
 
-@pytest.mark.parametrize("moment", ["creating", pytest.param("initialising", marks=pytest.mark.seldom), "cloning"])
+@pytest.mark.parametrize("moment", ["creating", "initialising", "cloning"])
 def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> None:
     cluster = support.make_project(folder / "shop", runtime="compose")
     name = cluster.project.spec.name
@@ -434,7 +433,6 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
         assert stacks.up(cluster).health is Health.HEALTHY
 
 
-@pytest.mark.seldom
 def test_who_has_just_been_started_hears_that_it_is_to_stop(folder: Path) -> None:
     """Process 1 ignores signals until it has a handler: a stop would end with SIGKILL, after two minutes."""
     with stacks.up_and_running(folder / "shop") as cluster:
@@ -467,7 +465,6 @@ def has_arrived(cluster: Cluster, table: str) -> bool:
     return support.sql(cluster, "db2", f"SELECT to_regclass('{table}') IS NOT NULL") == [(True,)]
 
 
-@pytest.mark.seldom
 def test_two_clusters_live_side_by_side(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
         assert one.project.spec.name != two.project.spec.name

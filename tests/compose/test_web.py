@@ -83,7 +83,6 @@ def test_an_application_finds_everybody_through_files_and_no_password_is_in_its_
         assert environment(cluster)["PORT"] == "8000"
 
 
-@pytest.mark.seldom
 def test_an_application_without_redis_is_told_of_none(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         found = await_answer(cluster)
@@ -92,7 +91,7 @@ def test_an_application_without_redis_is_told_of_none(folder: Path) -> None:
         assert "REDIS_URL" not in found["environment"]
 
 
-@pytest.mark.parametrize("gone", ["killed", pytest.param("removed", marks=pytest.mark.seldom)])
+@pytest.mark.parametrize("gone", ["killed", "removed"])
 def test_an_application_writes_to_the_new_primary_without_a_restart(folder: Path, haop: Haop, gone: str) -> None:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         assert await_answer(cluster)["write"] == ["db1", "read-write", None]
@@ -154,7 +153,6 @@ def test_files_hold_a_password_that_a_url_cannot(folder: Path) -> None:
 # --- Its own variables, its own image
 
 
-@pytest.mark.seldom
 def test_own_variables_take_values_from_env(folder: Path) -> None:
     lines = ("[web.environment]", 'GREETING = "${HELLO}, world"', 'PRICE = "$$5"', "DEBUG = false")
 
@@ -181,7 +179,6 @@ def test_a_variable_that_env_lacks_is_refused(folder: Path, haop: Haop) -> None:
     assert haop("-C", "shop", "status").code == 4, "what does not start the application goes on"
 
 
-@pytest.mark.seldom
 def test_an_application_is_built_from_its_folder(folder: Path) -> None:
     def change(made: Cluster) -> Cluster:
         (home := made.project.root / "app").mkdir()
@@ -202,7 +199,7 @@ def test_an_application_is_built_from_its_folder(folder: Path) -> None:
 # --- It is part of the cluster
 
 
-@pytest.mark.parametrize("gone", [*(pytest.param(how, marks=pytest.mark.seldom) for how in ("stop", "pause")), "rm"])
+@pytest.mark.parametrize("gone", ["stop", "pause", "rm"])
 def test_an_application_that_does_not_run_is_named_and_brought_back_by_up(folder: Path, haop: Haop, gone: str) -> None:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         await_answer(cluster)

@@ -62,7 +62,6 @@ def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]
 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("engine", [KIT, DJANGO])
-@pytest.mark.seldom
 def test_they_pass_as_with_djangos_own_backend(plain: Cluster, source: Path, engine: str) -> None:
     support.sql(
         plain, support.primary_of(plain), "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop"

@@ -66,6 +66,7 @@ def test_no_page_fails_when_the_primary_is_stopped_or_hangs(shop: Cluster, fault
     assert set(seen.saved()) <= rows(shop)
 
 
+@pytest.mark.core
 def test_a_failback_moves_writes_and_reports_without_a_restart(shop: Cluster) -> None:
     """The standby that was the primary serves reports again within seconds, though connections are kept."""
     old, new = support.primary_of(shop), support.standby_of(shop)
@@ -87,6 +88,7 @@ def await_reports_from(site: Served, node: str) -> None:
                waiting_for=f"reports to be answered by {node}")  # fmt: skip
 
 
+@pytest.mark.core
 def test_a_read_that_is_under_way_when_its_server_dies_is_asked_once_more(shop: Cluster) -> None:
     from concurrent.futures import ThreadPoolExecutor
 

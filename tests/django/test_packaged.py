@@ -82,7 +82,6 @@ def names_are_saved(seen: Seen, more: int) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("what", [WAGTAIL, OSCAR], ids=lambda what: what.name)
-@pytest.mark.seldom
 def test_every_kind_of_page_answers_while_the_primary_is_replaced(shop: Cluster, folder: Path, what: Packaged) -> None:
     installed = install(what, shop, folder)
     with served(shop, application="shopsite", folder=installed.folder, environment=installed.environment) as site:

@@ -26,6 +26,7 @@ def replay_paused(cluster: Cluster, standby: str) -> Iterator[None]:
         support.sql(cluster, standby, "SELECT pg_wal_replay_resume()")
 
 
+@pytest.mark.core
 def test_reads_and_writes_find_their_servers(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     for asgi in (False, True):
@@ -44,6 +45,7 @@ def test_reads_and_writes_find_their_servers(plain: Cluster) -> None:
         assert site.browser().get("/").json["node"] == standby, "the setting for whole apps"
 
 
+@pytest.mark.core
 def test_a_client_reads_its_own_writes(plain: Cluster) -> None:
     """The standby replays nothing for a while: who wrote reads from the primary, everybody else from the standby."""
     old, standby = support.primary_of(plain), support.standby_of(plain)

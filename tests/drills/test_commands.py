@@ -58,6 +58,7 @@ def test_what_cannot_be_done_is_refused_before_anything_is_broken(
     assert intent.read(shop.project) is None
 
 
+@pytest.mark.core
 def test_several_drills_leave_a_page_and_the_files_that_were_asked_for(
     haop: Haop, shop: Cluster, tmp_path: Path
 ) -> None:

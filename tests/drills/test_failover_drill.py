@@ -60,6 +60,7 @@ def report(shared: Cluster, begun: datetime) -> Report:
     return drill(shared)
 
 
+@pytest.mark.core
 def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluster, report: Report) -> None:
     primary = support.primary_of(shared)
     assert support.sql(shared, primary, "SHOW synchronous_standby_names") == [
@@ -68,6 +69,7 @@ def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluste
     support.sql(shared, primary, "CREATE TABLE IF NOT EXISTS not_hanging (id int)")
 
 
+@pytest.mark.core
 def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(
     shared: Cluster, report: Report, begun: datetime
 ) -> None:
@@ -77,6 +79,7 @@ def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(
     assert len(told) < 150, "clients that retry are told by each server; not hundreds of times"
 
 
+@pytest.mark.core
 def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report: Report) -> None:
     schemas = support.sql(shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'",
                           database="shop")  # fmt: skip
@@ -173,6 +176,7 @@ class CutStream(DrillRun):
         return {write.id for log in logs for write in log if not write.survived} & self.acknowledged()
 
 
+@pytest.mark.core
 def test_acknowledged_writes_that_are_lost_are_reported_to_the_last_one(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, salvage=False)
     with support.running(made) as cluster:
@@ -186,6 +190,7 @@ def test_acknowledged_writes_that_are_lost_are_reported_to_the_last_one(folder: 
         assert support.streaming(cluster).last_decision("db1").startswith("rewind")
 
 
+@pytest.mark.core
 def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cut = CutStream(cluster, find("kill"), Quiet())
@@ -198,6 +203,7 @@ def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folde
         assert past.load(past.find(cluster.project, past.LAST)).salvaged_bytes == report.salvaged_bytes
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(("runtime", "fault"), UNAWARE, indirect=["runtime"])
 def test_an_old_primary_that_was_not_fenced_is_found_out(
     folder: Path, runtime: str, fault: str, monkeypatch: pytest.MonkeyPatch
@@ -266,6 +272,7 @@ def test_a_drill_is_not_run_on_a_cluster_that_is_not_steady(folder: Path, runtim
         assert not (cluster.project.state / "drills").exists()
 
 
+@pytest.mark.core
 def test_drills_run_on_the_oldest_version_through_tls(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", postgres=require(15))) as cluster:
         report = drill(cluster)

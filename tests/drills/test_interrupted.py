@@ -151,7 +151,7 @@ def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     shop.assert_whole(content)
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 @pytest.mark.repeated(30)
 def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repetition: int) -> None:
     fault = shop.drills[(SEED + repetition) % len(shop.drills)]  # thirty of them have each drill
@@ -224,7 +224,7 @@ def test_a_heal_that_is_killed_is_completed_by_the_next(shop, at):
     kill_drill_and_heal(shop, at)
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 def test_a_heal_that_is_killed_at_a_random_instant_is_completed_by_the_next(shop):
     kill_drill_and_heal(shop, LAST, Timer(random.Random(SEED).uniform(0, 2)))
 

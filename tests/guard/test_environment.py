@@ -74,6 +74,7 @@ def assert_reported_and_replaced(cluster, haop, reason):
 
 
 @only_local  # the same code starts it on both runtimes
+@pytest.mark.core
 def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypatch):
     wanted = {
         "DOCKER_HOST": f"unix://{folder}/docker.sock", "DOCKER_CONTEXT": "rootless", "DOCKER_TLS_VERIFY": "1",
@@ -113,6 +114,7 @@ def test_a_guard_without_docker_is_an_error(shared, haop, folder):
 
 
 @only_compose
+@pytest.mark.core("compose")
 def test_a_guard_that_asks_another_docker_is_an_error(shared, haop, folder):
     with empty_docker(folder / "docker.sock") as address:
         start_guard(shared, DOCKER_HOST=address)

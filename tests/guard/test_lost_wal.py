@@ -28,7 +28,7 @@ def shop(three: Cluster) -> Cluster:
     return unwatched(three)
 
 
-@pytest.mark.parametrize("by", ["guard", "up", pytest.param("rejoin", marks=pytest.mark.seldom)])
+@pytest.mark.parametrize("by", ["guard", "up", "rejoin"])
 def test_who_waits_for_what_is_lost_is_told_to_need_a_clone(shop: Cluster, by: str) -> None:
     """It cannot be rewound either: pg_rewind reads that WAL, too."""
     near, far = lose(shop)

@@ -218,7 +218,6 @@ def test_a_healthy_cluster_wakes_no_guard_and_a_node_that_ends_does(shop: Cluste
         guarding.ensure(shop.project)
 
 
-@pytest.mark.seldom
 def test_a_runtime_that_answers_slowly_keeps_no_node_from_coming_back(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -82,6 +82,7 @@ def test_a_guard_that_is_killed_in_the_middle_is_completed_by_the_next(shop: Clu
     assert not at_work.lost()
 
 
+@pytest.mark.core
 def test_a_guard_that_is_killed_after_it_salvaged_is_completed_by_the_next(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as at_work, guard_that_dies(shop, "salvaged") as await_death:

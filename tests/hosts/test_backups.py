@@ -41,7 +41,6 @@ def test_the_archive_follows_a_switchover_and_a_table_comes_back(haop: Haop, sho
     assert restored(shop, Target()) == {*range(1, 6)}
 
 
-@pytest.mark.seldom
 def test_a_drill_restores_what_the_clients_wrote(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "drill", "restore", "--yes", "--json")
     assert done.code == 0, done.err

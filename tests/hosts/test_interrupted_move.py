@@ -25,15 +25,13 @@ POINTS = {
 _SINCE = (START, _FOLLOWS, _CAUGHT_UP, _CAUGHT_UP, _CAUGHT_UP, _STOPPED, _STOPPED, _PROMOTED)
 
 
-@pytest.mark.seldom
 @pytest.mark.parametrize("point", POINTS)
 def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop, folder, point):
     kill_and_complete(haop, folder, *POINTS[point])
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 @pytest.mark.repeated(20)
-@pytest.mark.seldom
 def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(haop, folder, repetition):
     chance = random.Random(f"{SEED} {repetition}")
     instant = Timer(chance.uniform(0, 1.5), chance.choice(_SINCE))

@@ -40,6 +40,7 @@ def test_up_after_down_starts_the_last_primary_first(haop, shop):
     assert support.primary_of(shop) == primary
 
 
+@pytest.mark.core("patroni")
 def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
     """The last primary does not start, so Patroni promotes the standby."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)

@@ -53,6 +53,7 @@ def containers(cluster: Cluster) -> dict[str, str]:
     return {each["Name"]: each["State"]["StartedAt"] for each in details}
 
 
+@pytest.mark.core("patroni")
 def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
     before = containers(shop)
     assert len(before) == 5, "three nodes, a member of etcd, a watcher"
@@ -99,11 +100,13 @@ def test_a_down_of_long_ago_stops_no_primary_that_another_operator_has_started(
     assert support.sql(shop, primary, "SELECT pg_postmaster_start_time()") == started
 
 
+@pytest.mark.core("patroni")
 def test_the_standbys_replay_what_the_primary_writes(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "check")
     assert done.code == 0, done.out
 
 
+@pytest.mark.core("patroni")
 def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
     old = support.primary_of(shop)
     done = haop("-C", str(shop.project.root), "switchover", "--yes")
@@ -112,6 +115,7 @@ def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
     support.await_health(shop)
 
 
+@pytest.mark.core("patroni")
 def test_a_killed_primary_is_replaced_long_before_its_lease_ends(haop: Haop, shop: Cluster) -> None:
     old = support.primary_of(shop)
     done = haop("-C", str(shop.project.root), "drill", "run", "kill", "--yes", "--json")
@@ -240,6 +244,7 @@ def test_doctor_finds_what_somebody_has_changed_in_patroni_and_up_sets_it_again(
                waiting_for="both to be set again")  # fmt: skip
 
 
+@pytest.mark.core("patroni")
 def test_who_has_no_certificate_is_refused(shop: Cluster) -> None:
     places = shop.project.spec.places
     assert places
@@ -302,6 +307,7 @@ def test_down_and_up_at_once(haop: Haop, shop: Cluster) -> None:
     assert status.observe(shop).health is Health.HEALTHY
 
 
+@pytest.mark.core("patroni")
 def test_no_password_shows(shop: Cluster, tmp_path: Path) -> None:
     secrets = shop.secrets
     passwords = {secrets.postgres_password, secrets.database_password, secrets.replication_password}

@@ -61,9 +61,7 @@ def test_up_ends_with_a_healthy_cluster_on_all_hosts(haop: Haop, lab: tuple[Clus
     assert not [each for each in examined(haop, cluster).values() if each["severity"] == "error"]
 
 
-@pytest.mark.parametrize(
-    "option", [(), pytest.param(("--physical",), marks=pytest.mark.seldom)], ids=["import", "physical"]
-)
+@pytest.mark.parametrize("option", [(), ("--physical",)], ids=["import", "physical"])
 def test_what_kubernetes_is_told_leads_to_the_data(
     haop: Haop, lab: tuple[Cluster, list[Host]], option: tuple[str, ...]
 ) -> None:
@@ -140,12 +138,7 @@ def test_three_hosts_refuse_only_the_drills_that_need_a_guard_or_a_backup(lab):
     assert obstacles(lab[0]) == REFUSED["three hosts"]
 
 
-SELDOM = ("etcd-member", "etcd-majority", "partition-peers", "partition-one-way", "partition-standby")
-
-
-@pytest.mark.parametrize(
-    "drill", [pytest.param(name, marks=pytest.mark.seldom if name in SELDOM else ()) for name in ON_THREE_HOSTS]
-)
+@pytest.mark.parametrize("drill", ON_THREE_HOSTS)
 def test_a_drill_over_hosts_loses_no_acknowledged_write(
     haop: Haop, lab: tuple[Cluster, list[Host]], drill: str
 ) -> None:
@@ -163,7 +156,7 @@ def test_a_drill_over_hosts_loses_no_acknowledged_write(
         assert report["new_primary"] != old
 
 
-@pytest.mark.parametrize("drill", [pytest.param("partition", marks=pytest.mark.seldom), "host-down"])
+@pytest.mark.parametrize("drill", ["partition", "host-down"])
 def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
     lab: tuple[Cluster, list[Host]], drill: str
 ) -> None:
@@ -191,7 +184,6 @@ def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
     assert intent.read(cluster.project) is None
 
 
-@pytest.mark.seldom
 def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are(
     haop: Haop, lab: tuple[Cluster, list[Host]], tmp_path: Path
 ) -> None:
@@ -220,7 +212,6 @@ def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are
     support.await_health(plain)
 
 
-@pytest.mark.seldom
 def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     support.await_health(cluster)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 import psutil
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from haop.control import guarding
@@ -62,6 +63,7 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
+@pytest.mark.core
 def test_a_scrape_tells_everything_and_costs_little(runtime: str, major: int) -> None:
     with eventful(runtime, major) as shop:
         every_metric_has_a_series(shop)

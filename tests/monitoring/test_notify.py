@@ -32,6 +32,7 @@ def with_notices(cluster: Cluster, url: str) -> Cluster:
     return Cluster.of(load(root))
 
 
+@pytest.mark.core
 def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(runtime: str, haop: Haop) -> None:
     with support.folder() as folder, Receiver().running() as receiver, Receiver().running() as other:
         made = support.make_project(folder / "shop", runtime=runtime, guard=True)

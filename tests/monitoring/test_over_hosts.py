@@ -66,7 +66,6 @@ def test_who_watches_from_outside_hears_the_heart(receiver: Receiver, shop: Clus
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
 
 
-@pytest.mark.seldom
 def test_a_switchover_is_told(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     assert haop("-C", str(shop.project.root), "switchover", "--yes").code == 0
     title = f"{shop.project.spec.name}: A standby has replaced the primary; see haop events"

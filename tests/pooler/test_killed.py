@@ -35,7 +35,7 @@ def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     kill_beside_clients(shop, victims, "before haop.engines.streaming.members.Members.promote")
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 @pytest.mark.repeated(20)
 def test_a_switchover_killed_at_a_random_instant_leaves_no_client_waiting(shop, repetition):
     instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0, 0.3), since="after checkpoint")

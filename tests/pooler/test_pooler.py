@@ -36,6 +36,7 @@ def move(cluster: Cluster, *, force: bool = False) -> None:
     switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
 
 
+@pytest.mark.core
 def test_a_switchover_costs_no_client_an_error(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(through(shop)) as at_work:

@@ -32,6 +32,7 @@ def is_old(cluster):
     return (int(major), int(minor)) < (1, 21)
 
 
+@pytest.mark.core
 def test_no_client_runs_the_statement_of_another(shop):
     """At its defaults psycopg prepares a statement at the sixth use; each client calls its first one `_pg3_0`."""
     add, subtract = "SELECT 100 + %s", "SELECT 100 - %s"

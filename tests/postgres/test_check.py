@@ -94,6 +94,7 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
     support.sql(cluster, primary, f"DROP MATERIALIZED VIEW unseen; {gone}", database="shop")
 
 
+@pytest.mark.core
 @pytest.mark.every_engine
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
     with odd_tables(shop) as expected:
@@ -121,6 +122,7 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
     assert tls == {"ok" if shop.runtime.tls else "skipped"}
 
 
+@pytest.mark.core
 @pytest.mark.every_engine
 def test_a_changed_byte_and_a_torn_page_on_a_standby_are_found(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)

@@ -165,7 +165,6 @@ CHANGES: dict[str, tuple[dict[str, str | None], ...]] = {
 DEFAULTS = {"max_connections": "100", "max_worker_processes": "8", "work_mem": "4MB", "shared_buffers": "128MB"}
 
 
-@pytest.mark.seldom
 def test_every_class_of_parameter_is_changed_without_an_outage_beyond_a_switchover(shop: Shop) -> None:
     for number, asked in enumerate(CHANGES[shop.runtime]):
         shop.ask(**asked)
@@ -427,6 +426,7 @@ def test_another_port_of_a_node_that_runs_is_refused(shop: Shop) -> None:
     shop.edit("haop.toml", r'^name = "db2"\nport = .*', f'name = "db2"\nport = {old}')
 
 
+@pytest.mark.core
 @pytest.mark.every_engine("local")  # no runtime has a part in it
 def test_restart_of_one_of_all_and_rolling(shop: Shop) -> None:
     primary, standby = support.primary_of(shop.cluster), support.standby_of(shop.cluster)

@@ -111,6 +111,7 @@ def silent(event: str, node: str) -> None:
     """A rejoin's events."""
 
 
+@pytest.mark.core
 @pytest.mark.every_engine
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
     done = doctor(haop, shop, "--json")

@@ -62,6 +62,7 @@ def shop(shared: Cluster) -> Cluster:
     return shared
 
 
+@pytest.mark.core("local", "compose")
 def test_postgresql_itself_refuses_fenced_data_and_names_the_way_out(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, _ = fenced
     support.by_hand(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
@@ -112,6 +113,7 @@ def test_who_is_primary_again_has_no_seal_and_the_settings_that_it_had(shop: Clu
     assert b"FENCED" not in (support.streaming(shop).data.read(old, _CONF) or b"")
 
 
+@pytest.mark.core("local", "compose")
 def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_that(shop: Cluster) -> None:
     """It was fenced, nobody was promoted yet, and somebody starts it."""
     old = support.primary_of(shop)

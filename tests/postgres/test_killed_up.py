@@ -92,7 +92,7 @@ def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, po
     kill_and_complete(folder, runtime, what, at=(boot, converge))
 
 
-@pytest.mark.soak
+@pytest.mark.soak_only
 @pytest.mark.repeated(60)
 def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder, repetition):
     """The runtimes take turns."""

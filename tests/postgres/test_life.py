@@ -52,6 +52,7 @@ def test_a_slot_that_somebody_makes_at_the_same_moment_is_no_error(shared: Clust
             made.result()
 
 
+@pytest.mark.core("local", "user")
 @pytest.mark.every_engine
 def test_up_from_nothing_is_healthy_and_a_second_up_changes_nothing(folder: Path, runtime: str, major: int) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, nodes=3)
@@ -77,6 +78,7 @@ def test_no_standby_begins_with_a_base_backup(folder: Path, runtime: str, major:
         assert not [message for message in said if "starting backup recovery" in message]
 
 
+@pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
 def test_down_stops_cleanly_and_up_brings_the_rows_back(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
@@ -102,6 +104,7 @@ def test_up_starts_again_what_a_killed_command_stops_meanwhile(folder: Path, run
             assert progress.stopped
 
 
+@pytest.mark.core("local", "user")
 @pytest.mark.every_engine
 def test_up_brings_back_what_a_crash_of_the_machine_stopped(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:

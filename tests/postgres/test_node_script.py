@@ -100,6 +100,7 @@ def test_a_node_that_several_start_at_once_starts_once(shop: Cluster) -> None:
     assert (home(shop, node) / "log").read_bytes()[before:].count(b":  haop: follow: ") == 1
 
 
+@pytest.mark.core("user")
 def test_the_first_node_initialises_once_and_never_again(shop: Cluster) -> None:
     initialised = (home(shop, "db1") / "log").read_text().count("haop: initialise: ")
     assert initialised == 1
@@ -155,6 +156,7 @@ def test_a_clone_killed_in_the_middle_leaves_the_primary_alone_and_up_completes_
     support.sql(shop, primary, "DROP TABLE kept")
 
 
+@pytest.mark.core("user")
 def test_somebody_elses_files_are_neither_used_nor_removed(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -280,6 +282,7 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     support.set_aside(shop, old)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("how", ["by itself", "by up"])
 def test_an_old_primary_that_comes_back_unfenced_becomes_a_standby(shop: Cluster, how: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)

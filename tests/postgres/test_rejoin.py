@@ -133,6 +133,7 @@ def test_up_brings_a_fenced_standby_back(shop: Cluster) -> None:
     replayed(shop, standby, "after_up")
 
 
+@pytest.mark.core("local", "compose")
 def test_a_former_primary_refuses_until_rejoin_and_loses_what_only_it_had(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)

@@ -91,6 +91,7 @@ def test_a_failover_looks_again_once_the_primary_is_fenced(shop: Cluster, monkey
     assert support.sql(shop, other, "SELECT count(*) FROM confirmed") == [(1000,)]
 
 
+@pytest.mark.core
 def test_sync_does_not_promote_while_a_standby_that_may_have_more_is_mute(shop: Cluster) -> None:
     """Unless salvage makes the other whole: what the dead primary has is all that anybody can have."""
     old, (first, second) = roles(shop)

@@ -103,6 +103,7 @@ def lent(cluster: Cluster, node: str) -> str:
     return support.by_hand(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("wal_mb", [0, 60], ids=["one-segment", "several-segments"])
 def test_every_row_that_only_the_dead_primary_had_is_there(shop: Cluster, wal_mb: int) -> None:
     old, standby = diverge(shop, wal_mb=wal_mb)
@@ -161,6 +162,7 @@ def test_a_primary_that_cannot_be_read_is_done_without_and_that_is_told(shop: Cl
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
+@pytest.mark.core
 def test_a_standby_that_may_lack_writes_is_promoted_only_where_that_is_accepted(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -87,6 +87,7 @@ def nothing_lost(measured: Measurement) -> None:
     assert measured.unexpected == ()
 
 
+@pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
 def test_under_load_nothing_is_lost_and_the_old_primary_follows(shop: Cluster, repetition: int) -> None:
@@ -115,6 +116,7 @@ def put_back(shop: Cluster, note: Callable[[str, str], None], match: str) -> Non
     nothing_lost(measured())
 
 
+@pytest.mark.core
 def test_a_candidate_that_does_not_receive_the_end_is_not_promoted(shop: Cluster) -> None:
     """Its stream ends after it had come near."""
     new = support.standby_of(shop)

@@ -303,7 +303,7 @@ COMMANDS = (
 @only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize(
     "extreme",
-    [None, pytest.param(("min_val", ""), marks=pytest.mark.seldom), ("max_val", "DESC")],
+    [None, ("min_val", ""), ("max_val", "DESC")],
     ids=["shadows", "least", "most"],
 )
 def test_every_command_works_or_says_why_beside_a_hostile_owner(

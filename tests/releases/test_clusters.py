@@ -101,6 +101,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
 
 
 @pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.core
 def test_a_running_cluster_is_operated_and_restored(commit, runtime):
     operate_and_restore(commit, runtime)
 

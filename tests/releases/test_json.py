@@ -12,6 +12,7 @@ SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 
 @pytest.mark.every_engine
 @pytest.mark.timeout(1500)
+@pytest.mark.core
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
     assert promised

@@ -71,6 +71,8 @@ class Tour:
         self.visit("check", "--contents")
         (self.project / ".env").chmod(0o644)
         self.visit("doctor", "--fix", "--yes", code=None)  # it also judges this machine
+        if load(self.project).spec.runtime == "hosts":
+            return  # no guard runs there, and the kit's documents are those of the other runtimes
         self.visit("guard status")
         for route, document in self.version.script("health.py", cwd=self.project).items():
             self.found |= {f"haop.django.urls {route}: {key}" for key in keys(document)}
