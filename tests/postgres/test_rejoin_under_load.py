@@ -30,6 +30,18 @@ def test_a_primary_killed_under_load_is_rewound(runtime, folder):
 
 
 @only_local  # the node script is the same in a container
+def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, folder):
+    """Empty files stand for them: pg_rewind lists them, truncates its own, and fetches nothing."""
+    with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
+        support.sql(shop, "db2", "SELECT pg_create_physical_replication_slot('holds_all', true)")
+        fail_over_under_load(shop)
+        support.sql(shop, "db2", "CHECKPOINT")
+        support.by_hand(shop, "db2", 'truncate --size=0 "$PGDATA"/pg_wal/00000001????????????????')
+        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        await_rows(shop, "db1", 7)
+
+
+@only_local  # the node script is the same in a container
 def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
     if problem := disks.no_disks():
         pytest.skip(problem)
