@@ -182,6 +182,8 @@ class HostsRuntime(BreakableHosts):
             # Each host builds the image itself: its name tells from what, its digest only when.
             state, image = found["State"], str(found["Config"]["Image"])
             is_cut = len(self._stacks) > 1 and host_faults.in_force(self._stack(name))
+            reason = container_logs.exit_reason(state)
+            has_data = bool(state["Running"] or reason) or self._has_database(name)
         except HostSilent as error:
             return ServiceState(State.UNKNOWN, remark=self._stack(name).forget(error).message)
         if state["Paused"]:
@@ -193,8 +195,12 @@ class HostsRuntime(BreakableHosts):
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if state["Running"] and not state["Restarting"]:
             return ServiceState(State.RUNNING, remark=problem, image=image, problem=problem)
-        reason = container_logs.exit_reason(state)
-        return ServiceState(State.STOPPED if reason else State.ABSENT, remark=reason, image=image, problem=problem)
+        return ServiceState(State.STOPPED if has_data else State.ABSENT, remark=reason, image=image, problem=problem)
+
+    def _has_database(self, name: str) -> bool:
+        """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""
+        stack, version = self._stack(name), PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
+        return name in self._nodes_of(stack) and stack.containers.size(name, version) is not None
 
     def start(self, service: Service) -> None:
         """Start the container. From now on Docker restarts it."""

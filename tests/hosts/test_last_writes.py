@@ -4,6 +4,7 @@ import pytest
 
 from haop.model.health import Health
 from haop.model.service import State
+from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
@@ -11,6 +12,7 @@ from haop.progress import UNSEEN
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
+from tests.findings import assert_outcome
 from tests.hosts.support import Writer
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
@@ -31,9 +33,13 @@ def _logs(shop):
     support.print_logs(Cluster.of(shop.project))
 
 
+@pytest.mark.core("patroni")
 def test_up_after_down_starts_the_last_primary_first(haop, shop):
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert haop("-C", root, "down").code == 0
+    shop.runtime.create(shop.services(), UNSEEN.step)  # as an up that was interrupted
+    states = [shop.runtime.state(node).state for node in ("db1", "db2")]
+    assert states == [State.STOPPED] * 2, "up --from-backup replaces nodes that are absent"
     done = haop("-C", root, "up")
     assert done.code == 0, done.err
     assert f"start {primary}, the last primary" in done.out + done.err
@@ -69,6 +75,16 @@ def test_an_interrupted_down_promotes_no_standby_and_up_allows_failovers_again(s
     assert up(shop, UNSEEN).health is Health.HEALTHY
     assert support.primary_of(shop) == primary
     wait_until(lambda: "tags" not in shop.engine.ask(standby, "/patroni").body, deadline=30, waiting_for="the reload")
+
+
+def test_status_reports_a_standby_that_an_interrupted_down_has_tagged(haop, shop, monkeypatch):
+    root = str(shop.project.root)
+    with monkeypatch.context() as interrupted:
+        interrupted.setattr(shop.runtime, "stop", lambda _: None)
+        shop.engine.stop(support.primary_of(shop))
+    wait_until(lambda: status.observe(shop).findings, deadline=30, pause=0.5, waiting_for="the tag to be in etcd")
+    assert_outcome(haop("-C", root, "status"), shop, {"standby-nofailover"})
+    assert_outcome(haop("-C", root, "up"), shop, set())
 
 
 def test_a_primary_killed_under_load_is_rewound(shop):

@@ -151,6 +151,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("patroni-silent", "Patroni of the primary answers", _VOTES, runtime="hosts"),
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
+    _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
     _check("images-differ", "all nodes run the same image", _LIBRARY, runtime="compose"),
     _check("out-of-memory", "no container ran out of memory", _MEMORY, runtime="compose"),
     _check(

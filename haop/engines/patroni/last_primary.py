@@ -20,20 +20,17 @@ from haop.runtimes.hosts import HostsRuntime
 
 # No stop of all nodes takes longer. A primary that runs after that serves: another operator may have started it.
 _STOPPING = timedelta(minutes=15)
-# `haop down` removes the containers. A new one is ABSENT until its first start, although its volume has data.
-_NOT_RUNNING = {State.STOPPED, State.ABSENT}
 
 
 def due(nodes: PatroniNodes) -> str | None:
     """The node to start alone, before the others; None if all run, or one of them is the primary."""
     observed = nodes.observe()
-    states = {node.service.state for node in observed.nodes}
-    if State.STOPPED not in states and (State.ABSENT not in states or observed.primary):
+    if State.STOPPED not in {node.service.state for node in observed.nodes}:
         return None
     last = observed.primary.name if observed.primary else _newest(nodes)
     if last and (down := guard_hold.down_since(nodes.project)) and SYSTEM_CLOCK.now() - down < _STOPPING:
         nodes.runtime.stop(last)  # whoever was stopping all may have told it to stop just before
-    return last if last and nodes.runtime.state(last).state in _NOT_RUNNING else None
+    return last if last and nodes.runtime.state(last).state is State.STOPPED else None
 
 
 def _newest(nodes: PatroniNodes) -> str | None:

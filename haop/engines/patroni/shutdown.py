@@ -32,6 +32,18 @@ def allow_promotion(nodes: PatroniNodes) -> None:
         with suppress(HaopError):
             if nodes.runtime.state(node.name).state is State.RUNNING and _is_forbidden(nodes, node.name):
                 nodes.request(node.name, "/reload")
+                _await_removal(nodes, node.name)
+
+
+def _await_removal(nodes: PatroniNodes, name: str) -> None:
+    """The leader's choice and `haop status` go by the tags in etcd, which a member renews in its loop."""
+
+    def is_removed() -> bool:
+        nodes.look_now(name)
+        members = nodes.ask(name, "/cluster").body["members"]
+        return not any(each["name"] == name and each.get("tags", {}).get("nofailover") for each in members)
+
+    wait_until(is_removed, deadline=_RELOAD_SECONDS, pause=0.1, waiting_for=f"Patroni of {name} to reload")
 
 
 def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:

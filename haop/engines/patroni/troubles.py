@@ -73,6 +73,13 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
             message="Patroni would promote no standby: it has recorded none as synchronous yet",
             hint="wait some seconds; if it stays: haop logs",
         )  # fmt: skip
+    for member in cluster["members"]:
+        if member["name"] != primary and member.get("tags", {}).get("nofailover"):
+            yield Finding(
+                code="standby-nofailover", severity=Severity.WARNING, node=member["name"],
+                message=f"Patroni would not promote {member['name']}: an interrupted haop down left the tag nofailover",
+                hint="haop up",
+            )  # fmt: skip
     leaders = [each["name"] for each in cluster["members"] if each["role"] in {"leader", "standby_leader"}]
     if leaders != [primary]:
         yield Finding(
