@@ -5,6 +5,7 @@ from pathlib import Path
 
 # Not the whole environment: the guard outlives the shell, and has no use for that shell's other secrets.
 _PREFIXES = ("HAOP_", "DOCKER_")
+_REGISTRY_CREDENTIALS = "DOCKER_AUTH_CONFIG"  # the guard pulls no image
 _PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
 _NAMES = frozenset({
     "PATH", "LD_LIBRARY_PATH", "PYTHONPATH", "TZ", "TMPDIR",
@@ -24,5 +25,5 @@ def inherited() -> dict[str, str]:
     return {
         name: str(Path(value).absolute()) if value and name in _PATHS else value
         for name, value in sorted(os.environ.items())
-        if name in _INHERITED or name.startswith(_PREFIXES)
+        if (name in _INHERITED or name.startswith(_PREFIXES)) and name != _REGISTRY_CREDENTIALS
     }

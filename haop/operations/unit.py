@@ -22,6 +22,8 @@ from haop.waiting import wait_until
 
 # Every user can read a unit, so only these are in it. The file beside it has all variables.
 _PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
+# Root's are of no use to the unit's user, and some end with root's login.
+_OF_THE_LOGIN = ("HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR", "TMPDIR", "SSH_AUTH_SOCK")
 _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_booted(3))
 _SYSTEM, _USERS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
 _START_SECONDS = 30.0
@@ -121,10 +123,11 @@ def uninstall(project: Project) -> Path | None:
 def _variables(project: Project) -> dict[str, str]:
     variables = guard_environment.inherited()
     if _system() and rights.owner(project.root):
-        variables.pop("HOME", None)  # systemd sets that of the unit's user
-    if wrong := next((name for name, value in variables.items() if not f"{name}{value}".isprintable()), None):
+        variables = {name: value for name, value in variables.items() if name not in _OF_THE_LOGIN}
+    printable = {name: value for name, value in variables.items() if f"{name}{value}".isprintable()}
+    if wrong := next((name for name in _PUBLIC if name in variables and name not in printable), None):
         raise Refused(f"the environment variable {wrong!r} contains a control character", hint="change or unset it")
-    return variables
+    return printable
 
 
 def _environment_file(project: Project) -> Path:

@@ -132,6 +132,16 @@ def test_a_variable_cannot_add_lines_to_the_unit(shop, monkeypatch):
         unit.text(shop.project)
 
 
+def test_variables_that_the_guard_does_not_need_do_not_prevent_the_unit(shop, systemd, monkeypatch):
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", '{"auths": {}}')
+    monkeypatch.setenv("DOCKER_NOTE", "two\nlines")
+    guard = unit.install(shop.project)
+    assert not {"DOCKER_AUTH_CONFIG", "DOCKER_NOTE"} & psutil.Process(guard.pid).environ().keys()
+    unit.uninstall(shop.project)
+    guarding.stop(shop.project)
+    guarding.ensure(shop.project)
+
+
 def test_a_unit_that_somebody_has_edited_is_left_alone(shop: Cluster, systemd: Path) -> None:
     path = unit.path(shop.project)
     path.write_text(f"{unit.text(shop.project)}Nice=5\n")
