@@ -91,7 +91,7 @@ def psql(
     arguments = [f"--command={sql}" for sql in command or []] + ([f"--dbname={database}"] if database else [])
     run = partial(operation.psql, cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]])
     if cluster.project.spec.compatibility.psql_superuser:
-        operation.require_safe_public(cluster, chosen, database)
+        operation.require_safe_public(cluster, chosen)
         code = run(superuser=True)
     elif superuser:
         code = _psql_as_superuser(run)

@@ -48,11 +48,11 @@ def choose(cluster: Cluster, which: Which) -> str:
     return status.primary.name
 
 
-def require_safe_public(cluster: Cluster, node: str, database: str | None) -> None:
+def require_safe_public(cluster: Cluster, node: str) -> None:
     """Refuse to put `public` into the superuser's search_path if an ordinary role has overloads there.
 
     Although pg_catalog is searched first, a function whose argument types fit better wins, and would run with the
-    superuser's rights. Looks into the application's database and the one that is named.
+    superuser's rights. Looks into every database: psql can connect to any of them.
 
     Raises:
         Refused: names the functions and operators.
@@ -60,9 +60,7 @@ def require_safe_public(cluster: Cluster, node: str, database: str | None) -> No
     """
     endpoint, admin = cluster.runtime.endpoint(node), cluster.accounts.admin
     for name, allows_connections in proving.databases(endpoint, admin):
-        if name not in {cluster.project.spec.database, database} or not allows_connections:
-            continue
-        if found := privileges.overloads(endpoint, replace(admin, database=name)):
+        if allows_connections and (found := privileges.overloads(endpoint, replace(admin, database=name))):
             raise Refused(
                 f"psql_superuser is not safe in database {name}: these objects of ordinary roles could be called "
                 f"instead of PostgreSQL's own, with the superuser's rights: {', '.join(found)}",
