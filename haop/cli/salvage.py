@@ -92,9 +92,7 @@ def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
     from haop.model.table import minutes_or_months, parse_duration
 
     if count := minutes_or_months(text):
-        hint = f"write {count}min for minutes or {count}mo for months"
-        warn(f"--older {text} can mean {count} minutes or {count} months: nothing is deleted", hint)
-        return ()
+        warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
     try:
         before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
     except (ValueError, OverflowError) as error:

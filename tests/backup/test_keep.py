@@ -48,16 +48,16 @@ def test_doctor_names_both_readings(folder, haop):
 
 
 @pytest.mark.quick
-def test_salvage_remove_deletes_nothing(folder, haop):
+def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
     kept = support.make_project(folder / "shop").project.state / "salvage" / "db1-old"
     kept.mkdir(parents=True)
     meta = {"node": "db1", "timeline": 2, "from_lsn": "0/1", "to_lsn": "0/2", "kept_at": "20200101T000000Z"}
     (kept / "meta.json").write_text(json.dumps(meta))
-    done = haop("-C", "shop", "salvage", "remove", "--older", "6m", "--yes")
-    assert (done.code, kept.exists()) == (0, True)
-    assert "6 minutes or 6 months" in done.err
-    assert haop("-C", "shop", "salvage", "remove", "--older", "6mo", "--yes").code == 0
-    assert not kept.exists()
+    assert haop("-C", "shop", "salvage", "remove", "--older", "600mo", "--yes").code == 0
+    assert kept.exists()
+    done = haop("-C", "shop", "salvage", "remove", "--older", "600m", "--yes")
+    assert (done.code, kept.exists()) == (0, False)
+    assert "600m means 600 minutes" in done.err
 
 
 @pytest.mark.quick

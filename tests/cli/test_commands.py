@@ -45,6 +45,7 @@ SPEC_KEYS = {
     "drills": {"every"},
     "notify": set(),
     "pooler": {"port", "size", "pause_timeout"},
+    "compatibility": {"psql_superuser", "former_event_names"},
 }
 # What only one runtime has. [web] is a comment: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}

@@ -114,8 +114,8 @@ def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
         with watched(secrets) as shown:
             told("-v", "up", "--json")
             told("-v", "psql", "-c", "CREATE TABLE fruit ()")
-            report = told("-v", "drill", "failover", "--yes", "--json", codes=(0, 3, 5))
-            assert json.loads(report.out)["verdict"]
+            report = told("-v", "drill", "failover", "--yes", "--json")
+            assert json.loads(report.out)["new_primary"] == "db2"
             for command in (
                 ("status",), ("status", "--json"), ("events",), ("events", "--json"), ("logs",), ("logs", "--json"),
                 ("render", "--check", "--json"), ("dsn",), ("dsn", "--json"), ("rejoin", "db1", "--dry-run", "--json"),

@@ -58,22 +58,22 @@ def hostile(runtime: str) -> Iterator[Cluster]:
 def test_ordinary_settings_stop_no_command_and_no_guard(hostile: Cluster, haop: Haop) -> None:
     root = str(hostile.project.root)
 
-    def run(*arguments: str, codes: tuple[int, ...] = (0,)) -> str:
+    def run(*arguments: str, code: int = 0) -> str:
         done = haop("-C", root, *arguments)
-        assert done.code in codes, (arguments, done.out, done.err)
+        assert done.code == code, (arguments, done.out, done.err)
         return done.out
 
     run("status")
     run("status", "--json")
     run("up", "--yes")
-    assert "not examined" not in run("doctor", codes=(0, 3))  # the quick settings of tests are errors to it
+    assert "not examined" not in run("doctor", code=3)  # the quick settings of tests are errors to it
     run("check", "--contents")
     run("dsn")
     run("psql", "-c", "SELECT 1")
     run("guard", "status")
     run("switchover", "--to", "db2", "--yes")
     run("restart", "--rolling", "--yes")
-    run("drill", "failover", "--yes", codes=(0, 3))  # an application that is serializable cannot read from a standby
+    run("drill", "failover", "--yes")
     assert events(hostile, "guard failover")
     await_whole(hostile)
     run("guard", "pause", "--why", "by hand")
