@@ -1,6 +1,7 @@
 """The released versions of haop, taken from git's history, and this checkout: each can run commands."""
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -33,8 +34,7 @@ class Version:
 
     def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.Finished:
         """A haop command, which must end with that exit code; None allows any."""
-        argv = (self.python, "-P", "-m", "haop", *arguments)
-        done = subprocess.run(argv, cwd=project, input=stdin, capture_output=True, text=True, timeout=500, check=False)
+        done = self._python("-m", "haop", *arguments, cwd=project, stdin=stdin)
         report = f"haop {' '.join(arguments)} ({self.name}) exited {done.returncode}\n{done.stdout}{done.stderr}"
         assert code in {None, done.returncode}, report
         assert "Traceback" not in done.stderr, report
@@ -45,10 +45,16 @@ class Version:
 
     def script(self, name: str, *arguments: str, cwd: Path):
         """Runs a script of this folder with this version's haop; the JSON that it prints."""
-        argv = (self.python, "-P", str(Path(__file__).with_name(name)), *arguments)
-        done = subprocess.run(argv, cwd=cwd, capture_output=True, text=True, timeout=120, check=False)
+        done = self._python(str(Path(__file__).with_name(name)), *arguments, cwd=cwd)
         assert done.returncode == 0, done.stdout + done.stderr
         return json.loads(done.stdout)
+
+    def _python(self, *arguments: str, cwd: Path, stdin: str = "") -> subprocess.CompletedProcess:
+        environment = {**os.environ, "PYTHONPATH": str(self.root)}  # an inherited one could name another haop
+        return subprocess.run(
+            (self.python, "-P", *arguments), cwd=cwd, env=environment, input=stdin, capture_output=True, text=True,
+            timeout=500, check=False,
+        )  # fmt: skip
 
 
 TODAY = Version("this checkout", CHECKOUT, sys.executable)
@@ -58,7 +64,7 @@ TODAY = Version("this checkout", CHECKOUT, sys.executable)
 def released(commit: str) -> Iterator[Version]:
     """That commit, in a virtual environment that borrows the libraries of this one.
 
-    PYTHONPATH would not do: haop starts its guard with `sys.executable` and a clean environment.
+    PYTHONPATH alone would not do: a release starts its guard with `sys.executable` and a clean environment.
     """
     try:
         archive = subprocess.run(("git", "-C", CHECKOUT, "archive", commit), capture_output=True, check=True).stdout
