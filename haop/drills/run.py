@@ -20,6 +20,7 @@ from haop.drills.page import page_of, run_page
 from haop.drills.pages import Pages
 from haop.drills.report import Expected, Report, compile_report
 from haop.drills.stage import OutageTooLong, Stage
+from haop.drills.verdict import ENOUGH_WRITES
 from haop.drills.workload import DEFAULT_LOAD, Workload
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.interrupts import defer_signals
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from haop.model.server import Server
 
 WARM_UP_SECONDS = 1.0
+_SLOW_START_SECONDS = 3.0  # what a busy machine gets beyond the warm-up
 COOL_DOWN_SECONDS = 0.5
 _PROOF_SECONDS = 5.0
 _SCRIPT_SECONDS = 15.0
@@ -197,6 +199,11 @@ class DrillRun:
             before = self.written()
             time.sleep(scaled(WARM_UP_SECONDS))
             self.require_load((self.written() - before) / scaled(WARM_UP_SECONDS))
+            with suppress(DeadlineExceeded):  # the verdict then says that there were too few
+                wait_until(
+                    lambda: self.ledger.acknowledged() >= ENOUGH_WRITES,
+                    deadline=_SLOW_START_SECONDS, pause=0.02, waiting_for="enough writes",
+                )  # fmt: skip
 
     def written(self) -> int:
         """How many single rows were acknowledged so far."""
