@@ -52,6 +52,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "summarises": "backup" in spec.sidecars and spec.postgres >= 17,
         "ambiguous_keep": isinstance(archive, Archive) and archive.ambiguous_keep,
         "container": spec.in_containers,
+        "patroni": bool(spec.places),
         "linux": spec.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,

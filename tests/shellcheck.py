@@ -11,7 +11,7 @@ from pathlib import Path
 from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
-from haop.project import Project
+from haop.project import Project, load
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import Monitoring
 from haop.sidecars.offsite import Offsite
@@ -24,7 +24,7 @@ SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(
 
 
 def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
-    """The files of `stack/` with every sidecar: on processes and in containers, of the oldest and newest version."""
+    """The files of `stack/` with every sidecar: on each runtime, of the oldest and newest version."""
     project = initialise(folder / "shop", Wishes(runtime="compose")).project
     with (project.root / ".env").open("a") as env:
         env.writelines(f"{key}=unused\n" for key in Offsite.keys)
@@ -39,13 +39,14 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes},
             )  # fmt: skip
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
+    project = initialise(folder / "spread", Wishes(runtime="hosts", engine="patroni")).project
+    with (project.root / "haop.toml").open("a") as config:
+        config.write('\n[backup]\nrepository = "/mnt/backups"\n')
+    yield "hosts", Cluster.of(load(project.root)).stack()
 
 
 def rendered(folder: Path) -> list[Path]:
-    """Each rendering of a script that differs from all others, as a file.
-
-    Over several hosts the sidecars' scripts are those of Compose, and Patroni starts the servers.
-    """
+    """Each rendering of a script that differs from all others, as a file."""
     files: dict[str, Path] = {}
     for variant, stack in stacks(folder):
         for name, text in stack.items():

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from collections.abc import Iterator
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from haop.model.backups import Target
 from haop.operations.cluster import Cluster
 from tests import support
-from tests.backup.support import archived, await_archived, restored, take, write
+from tests.backup.support import archived, await_archived, repository, restored, take, write
 from tests.conftest import Haop, require_compose
 from tests.findings import assert_outcome, backup_disk
 
@@ -73,3 +74,16 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(haop: Haop, shop:
     assert rows(shop) == known
     write(shop, 80, 80)
     await_archived(shop)
+
+
+def test_only_a_repository_that_was_emptied_has_begun_anew(haop, shop):
+    """Patroni creates the archive's slot, so the slot does not show that there was an archive."""
+    where = ("-C", str(shop.project.root))
+    assert_outcome(haop(*where, "status"), shop, backup_disk(shop))
+    assert haop(*where, "down").code == 0
+    shutil.rmtree(repository(shop))
+    repository(shop).mkdir()
+    haop(*where, "up")
+    await_archived(shop)
+    take(shop)
+    assert_outcome(haop(*where, "status"), shop, {"backup-anew", *backup_disk(shop)})
