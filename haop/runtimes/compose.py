@@ -173,7 +173,7 @@ class ComposeRuntime:
 
     def _ended(self, name: str, known: ServiceState) -> ServiceState:
         """The state of a node that does not run, with what its volume says."""
-        data = self.stack.containers.size(name, self.stack.data / "PG_VERSION") is not None
+        data = container_version.find_data(self._spec, self.stack.containers, name, self.stack.data)
         fenced = self.stack.fence.keeps_back(name)
         return replace(
             known, state=State.STOPPED if data else State.ABSENT, fenced=fenced,

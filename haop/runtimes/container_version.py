@@ -60,6 +60,7 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
             continue
         data = dict(entry.partition("=")[::2] for entry in found["Config"]["Env"])["PGDATA"]
         if PurePosixPath(data).parent != wanted:
+            _check_data(spec, containers, node.name, PurePosixPath(data))
             raise Refused(
                 f"{node.name} runs with its data in {data}; with postgres = {spec.postgres} they are in {wanted}",
                 hint="set postgres back, run haop down, then change it",
@@ -74,16 +75,9 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
     Raises:
         Refused: names the volume.
     """
-    if not (place := _find(spec, containers, name, data)):
+    if not (place := find_data(spec, containers, name, data)):
         return
-    version = (containers.read(name, place / "PG_VERSION") or b"").decode(errors="replace").strip()
-    if version and version != str(spec.postgres):
-        volume = spec.node(name).volume or f"{spec.name}_{name}"
-        raise Refused(
-            f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
-            hint=f"set postgres = {version} in haop.toml; to upgrade, dump and restore into a new cluster",
-        )
-    if version and place != data:
+    if _check_data(spec, containers, name, place) and place != data:
         from haop.docker.apart import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
 
         with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
@@ -94,7 +88,20 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
                 pass
 
 
-def _find(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
+def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
+    """Refuse a data directory of another major version. Returns whether it states its version."""
+    version = (containers.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
+    if version and version != str(spec.postgres):
+        volume = spec.node(name).volume or f"{spec.name}_{name}"
+        raise Refused(
+            f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
+            hint=f"set postgres = {version} in haop.toml, with an image of that version; to upgrade, dump and restore "
+            "into a new cluster",
+        )
+    return bool(version)
+
+
+def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
     """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
     mount = PurePosixPath(layout(spec.postgres).mount)
     layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)

@@ -71,10 +71,15 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
             assert support.sql(shop, node, "SELECT answer FROM kept") == [(42,)]
             assert support.by_hand(mended, node, 'cat "$PGDATA.note"') == "note\n", "fence markers move, too"
 
-        declare(shop, declared, f"postgres:{declared}")
-        done = haop("-C", "shop", "up", "--yes")
+        upgraded = declare(shop, declared, f"postgres:{declared}")
+        while_running = haop("-C", "shop", "up", "--yes")
+        assert haop("-C", "shop", "down").code == 0
+        after_down = haop("-C", "shop", "up", "--yes")
+        states = [upgraded.runtime.state(node).state for node in ("db1", "db2")]
         declare(shop, actual, f"postgres:{actual}")
-        assert (done.code, "set postgres back, run haop down" in done.err) == (2, True), done.err
+        for done in (while_running, after_down):
+            assert (done.code, f"has data of PostgreSQL {actual}" in done.err) == (2, True), done.err
+        assert states == [State.STOPPED] * 2, "status must not say that they have no data"
 
 
 def test_a_missing_control_file_is_not_taken_for_another_cluster(folder, haop):
