@@ -53,10 +53,13 @@ def list_backups(ctx: typer.Context, as_json: JsonOption = False) -> None:
     Examples:
       haop backup list
     """
-    from haop.cli.console import print_json
-    from haop.operations.backup import Store
+    from haop.cli.console import print_json, warn
+    from haop.operations.backup import Store, keep_findings
 
-    found = Store.of(open_cluster(ctx)).read()
+    cluster = open_cluster(ctx)
+    found = Store.of(cluster).read()
+    for finding in keep_findings(cluster.project.spec):
+        warn(finding.message, finding.hint)
     if as_json:
         print_json({
             "schema": "haop.backups/1",

@@ -72,12 +72,15 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
             "findings": findings_document(observe(cluster).findings),
         })  # fmt: skip
     else:
+        blind = guard and guarding.runtime_problem(project, guard)
+        problems = [] if blind else state.get("trouble", [])  # each of them would repeat that reason
         lines = [
             f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
             f"priority: {guard.priority}" if guard else None,
             stalled and f"stalled: {stalled}; start a new guard: haop up",
             idle_reason and f"idle: {idle_reason}",
-            *(f"problem: {line}" for line in state.get("trouble", [])),
+            blind and f"cannot fail over: {blind}; start a new guard: haop up",
+            *(f"problem: {line}" for line in problems),
             *(f"{e.at.astimezone():%Y-%m-%d %H:%M:%S} {e.action} {e.outcome}: {e.detail}" for e in events),
         ]
         for line in filter(None, lines):

@@ -54,7 +54,7 @@ def remove(
     names: Annotated[
         list[str] | None, typer.Argument(metavar="NAME...", help="Name as shown by haop salvage list.")
     ] = None,
-    older: Annotated[str | None, typer.Option(metavar="90d", help="Everything older than this: 12h, 90d.")] = None,
+    older: Annotated[str | None, typer.Option(metavar="90d", help="Everything older than this: 12h, 90d, 6mo.")] = None,
     yes: YesOption = False,
 ) -> None:
     """Delete kept WAL permanently. Asks first.
@@ -96,7 +96,7 @@ def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
     try:
         before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
     except (ValueError, OverflowError) as error:
-        raise Refused(f"--older: expected 12h or 90d, not {text!r}") from error
+        raise Refused(f"--older: expected an age such as 12h, 90d or 6mo, not {text!r}") from error
     return tuple(each for each in kept if each.kept_at < before)
 
 

@@ -138,9 +138,10 @@ def _connection_error(address: str, error: Exception) -> Refused:
             "root in a folder that belongs to root"
         )
         return Refused(f"no permission to connect to Docker at {address}", hint=hint)
+    named = f"DOCKER_HOST is {address}: correct or unset it; or " if os.environ.get("DOCKER_HOST") == address else ""
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
-        return Refused(f"Docker does not answer at {address}", hint=_NOT_RUNNING)
-    return Refused(f"Docker does not answer at {address}: {_message(error)}", hint=_NOT_RUNNING)
+        return Refused(f"Docker does not answer at {address}", hint=named + _NOT_RUNNING)
+    return Refused(f"Docker does not answer at {address}: {_message(error)}", hint=named + _NOT_RUNNING)
 
 
 def _message(error: Exception) -> str:

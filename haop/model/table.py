@@ -31,7 +31,7 @@ def parse_duration(text: str) -> float:
     0.25
     """
     if not (match := _DURATION.fullmatch(text)):
-        raise ValueError(f"expected a duration such as 500ms, 5s, 10min, 2h or 30d, not {text!r}")
+        raise ValueError(f"expected a duration such as 500ms, 5s, 10min, 2h, 30d or 6mo, not {text!r}")
     return float(match[1]) * _UNITS[match[2]]
 
 
@@ -153,7 +153,8 @@ class Table:
         """True or false."""
         value = self._take(name, default, "true or false")
         if not isinstance(value, bool):
-            raise SpecError(self.key(name), f"expected true or false, not {value!r}")
+            quoted = "; remove the quotes" if value in ("true", "false") else ""
+            raise SpecError(self.key(name), f"expected true or false, not {value!r}{quoted}")
         return value
 
     def texts(self, name: str) -> tuple[str, ...]:

@@ -96,7 +96,7 @@ def version_findings(package: str) -> tuple[Finding, ...]:
     return (
         Finding(
             code="pooler-prepared-statements", severity=Severity.WARNING,
-            message=f"prepared statements need PgBouncer 1.21 or newer: through {package} they fail",
+            message=f"prepared statements need PgBouncer 1.21 or newer: they fail with the installed {package}",
             hint="install a newer one, as from apt.postgresql.org; or turn them off in the driver "
             "(psycopg: prepare_threshold=None; JDBC: prepareThreshold=0)",
         ),

@@ -43,7 +43,8 @@ def installations(bindir: str | None = None, run_as: RunAs | None = None) -> Ite
     """
     if named := bindir or os.environ.get("HAOP_PG_BINDIR"):
         if not (found := _inspect(Path(named), run_as=run_as)):
-            hint = f"required: {', '.join(PROGRAMS)}"
+            source = "local.bindir in haop.toml" if bindir else "HAOP_PG_BINDIR"
+            hint = f"correct {source}; required: {', '.join(PROGRAMS)}"
             raise Refused(f"{named} does not have all of PostgreSQL's programs", hint=hint)
         yield found
         return

@@ -264,7 +264,8 @@ def test_a_redis_without_a_password(refused: Refusals, stack: Path) -> None:
 @pytest.mark.quick
 @pytest.mark.usefixtures("no_engine")
 def test_an_engine_that_does_not_answer(refused: Refusals, stack: Path) -> None:
-    refused("-C", "stack", "up", says=("Docker does not answer at", "/nonexistent.sock", "start Docker, or install it"))
+    says = ("Docker does not answer at", "DOCKER_HOST is unix:///nonexistent.sock", "start Docker, or install it")
+    refused("-C", "stack", "up", says=says)
 
 
 @pytest.mark.quick

@@ -69,6 +69,7 @@ def assert_reported_and_replaced(cluster, haop, reason):
     assert (finding.code, finding.severity) == ("guard-no-runtime", "error")
     assert reason in finding.message
     assert [haop("-C", root, *command).code for command in (("status",), ("guard", "status"))] == [3, 3]
+    assert "cannot fail over" in haop("-C", root, "guard", "status").out
     assert haop("-C", root, "up").code == 0
     assert guarding.running_guard(cluster.project).pid != before.pid
 

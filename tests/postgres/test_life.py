@@ -84,8 +84,7 @@ def test_down_stops_cleanly_and_up_brings_the_rows_back(folder: Path, runtime: s
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
         support.sql(cluster, primary, "CREATE TABLE kept AS SELECT 42 AS answer")
-        order = (standby, primary) if cluster.engine.promotes_itself else (primary, standby)
-        assert down(cluster, Quiet(), volumes=False, say=print) == order, "no standby becomes the primary meanwhile"
+        assert down(cluster, Quiet(), volumes=False, say=print) == (primary, standby)
         assert states(cluster) == {State.STOPPED}
         assert not support.processes_in(folder)
         up(cluster, Quiet())
