@@ -72,7 +72,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
             "findings": findings_document(observe(cluster).findings),
         })  # fmt: skip
     else:
-        blind = guard and guarding.runtime_problem(project, guard)
+        blind = guarding.runtime_problem(project, guard) if guard else None
         problems = [] if blind else state.get("trouble", [])  # each of them would repeat that reason
         lines = [
             f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
