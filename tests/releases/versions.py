@@ -90,6 +90,8 @@ def start(version: Version, project: Path) -> None:
     version.run(project, "up", "--yes", code=3 if has_backups else 0)
     if has_backups:
         version.run(project, "backup")
+    if version.name == SECOND:  # on Patroni it may take a new repository for one that was emptied
+        (project.with_name("backups") / "anew").unlink(missing_ok=True)
 
 
 def usual_problems(project: Path) -> set[str]:
