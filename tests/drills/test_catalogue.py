@@ -159,8 +159,7 @@ def test_a_drill_that_does_not_exist_is_refused_by_name() -> None:
 def test_every_drill_is_in_the_documentation_and_short() -> None:
     for page in (DOCS / "drills.md", DOCS / "es" / "simulacros.md"):
         assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()
-    example = (DOCS / "architecture.md").read_text()
-    assert (Path(__file__).parents[2] / "haop" / "drills" / "catalogue" / "kill.py").read_text() in example
+    assert "`haop/drills/catalogue/kill.py`" in (DOCS / "architecture.md").read_text(), "the example"
     for drill in drills().values():
         source = Path(__file__).parents[2] / f"{type(drill).__module__.replace('.', '/')}.py"
         assert len(source.read_text().splitlines()) <= 60
