@@ -205,15 +205,13 @@ def test_a_volume_that_somebody_else_made(refused: Refusals, shop: Cluster, volu
     assert nothing_was_made(shop)
 
 
-@pytest.mark.parametrize(("here", "wanted", "image"), [(15, 16, "postgres:15"), (18, 15, None)])
-def test_volumes_of_another_major_version(folder: Path, haop: Haop, here: int, wanted: int, image: str | None) -> None:
+@pytest.mark.parametrize(("here", "wanted"), [(15, 17), (18, 15)])
+def test_volumes_of_another_major_version(folder: Path, haop: Haop, here: int, wanted: int) -> None:
     with stacks.up_and_running(folder / "shop", postgres=here) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
         assert haop("-C", "shop", "down").code == 0
         before = config(cluster).read_text()
         edit(config(cluster), "^postgres = .*", f"postgres = {wanted}")
-        if image:
-            edit(config(cluster), "^# image = .*", f'image = "{image}"')
         done = haop("-C", "shop", "up")
         assert done.code == 2, done.err
         assert f"_db1 has data of PostgreSQL {here}; haop.toml says {wanted}" in done.err
