@@ -140,8 +140,9 @@ def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
         append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
         append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
         old.run(project, "up", "--yes", code=usual_code(project))
+        notes = [repository / name for name in ("offsite.copied", "offsite.backups")]  # empty until one is complete
         wait_until(
-            lambda: all((repository / name).exists() for name in ("offsite.copied", "offsite.backups")),
+            lambda: all(note.exists() and note.read_text().strip() for note in notes),
             deadline=180, pause=0.2, waiting_for="the copy",
         )  # fmt: skip
         old.run(project, "down", "--volumes", "--yes")
