@@ -66,7 +66,8 @@ def test_ordinary_settings_stop_no_command_and_no_guard(hostile: Cluster, haop: 
     run("status")
     run("status", "--json")
     run("up", "--yes")
-    assert "not examined" not in run("doctor", code=3)  # the quick settings of tests are errors to it
+    without_fsync = not hostile.project.spec.in_containers  # an error to the doctor
+    assert "not examined" not in run("doctor", code=3 if without_fsync else 0)
     run("check", "--contents")
     run("dsn")
     run("psql", "-c", "SELECT 1")
