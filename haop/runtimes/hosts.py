@@ -102,7 +102,9 @@ class HostsRuntime(BreakableHosts):
 
         def make(stack: HostStack, say: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
-            beside = {**self._places.on(stack.host.name), **{name: name in own for name in self._spec.sidecars}}
+            # By haop.toml, not by `services`: a caller may name only some.
+            sidecars = {name: self._spec.host_of(name) == stack.host.name for name in self._spec.sidecars}
+            beside = {**self._places.on(stack.host.name), **sidecars}
             for name in (name for name, wanted in beside.items() if not wanted):
                 self._remove(stack, name)
             outdated.extend(stack.create(own, say))

@@ -14,7 +14,8 @@ from tests.tiers import journal
 from tests.tiers.groups import group
 
 FILE = Path(__file__).with_name("durations.json")
-_UNKNOWN_SECONDS = 20
+# Of a group that was never measured, by a word of its name.
+_UNKNOWN_SECONDS = {"hosts": 60, "compose": 30, "": 15}
 _SHARED = "(shared fixtures)"
 
 
@@ -25,7 +26,8 @@ class Durations:
     def of_case(self, case):
         """A case that was never measured counts as much as is usual in its group."""
         known = {name: seconds for name, seconds in self.groups.get(group(case), {}).items() if name != _SHARED}
-        return known.get(_name(case)) or (statistics.median(known.values()) if known else _UNKNOWN_SECONDS)
+        usual = next(seconds for word, seconds in _UNKNOWN_SECONDS.items() if word in group(case))
+        return known.get(_name(case)) or (statistics.median(known.values()) if known else usual)
 
     def of_fixtures(self, case):
         """What the first case of a group costs beyond itself."""
