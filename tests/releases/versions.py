@@ -126,6 +126,7 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
             config = re.sub(r"(?m)^\[postgres\.parameters\].*\n", lambda line: line[0] + quick, config)
         if runtime == "hosts":
             config = support.with_free_port_of_etcd(config)
+            config = config.replace("lost_writes = 0", "lost_writes = 100")  # async, and Patroni salvages no WAL
         if version.name != FIRST:
             (folder / "backups").mkdir()
             config += f'\n[backup]\nrepository = "{folder / "backups"}"\ntimes = []\ntest_every = "0s"\n'
