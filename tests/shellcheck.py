@@ -62,7 +62,7 @@ def unrendered(names: Collection[str], templates: Path = TEMPLATES) -> set[str]:
     seen = [path for name in names if (path := templates / f"{name}.j2").exists()]
     for path in seen:
         seen += [templates / name for name in re.findall(r"\{%-? include ['\"](.+?)['\"]", path.read_text())]
-    return {path.name for path in templates.rglob("*.sh.j2") if path not in seen}
+    return {path.name for path in templates.rglob("*.sh*") if path not in seen}
 
 
 def checked_in() -> list[Path]:
@@ -86,7 +86,7 @@ def main() -> int:
             sys.exit(f"not checked: {', '.join(sorted(missed))}; render it in tests/shellcheck.py")
         commands = [
             *(("shellcheck", "--shell=sh", path) for path in scripts),
-            ("shellcheck", *filter(is_script, files)),
+            ("shellcheck", *(path for path in files if is_script(path) and TEMPLATES not in path.parents)),
             (hadolint, *(path for path in files if path.name == "Dockerfile")),
         ]
         return max(pool.map(subprocess.call, commands))
