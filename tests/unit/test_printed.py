@@ -1,0 +1,30 @@
+"""What a restored copy prints is read the same, wherever its pieces end."""
+
+import json
+
+import pytest
+
+from haop.errors import HaopError
+from haop.postgres.printed import Printed
+
+KEYS = ("objects", "needs", "loads", "sequences", "extensions", "reused", "used_schemas", "authors", "left_out")
+TABLES = [b"1\t\\\\.\n\\\\.\n", b"", b"\n\n", b"2\n"]
+TEXT = json.dumps({key: [] for key in KEYS}).encode() + b"\n3 2\nab\ncd" + b"".join(t + b"\\.\n" for t in TABLES)
+
+
+def read(text: bytes, size: int) -> list[bytes]:
+    printed = Printed(text[at : at + size] for at in range(0, len(text), size))
+    found = [printed.before, printed.after, *(b"".join(printed.rows()) for _ in TABLES)]
+    printed.finish()
+    return found
+
+
+def test_pieces_of_any_size_give_the_same_tables() -> None:
+    for size in range(1, len(TEXT) + 1):
+        assert read(TEXT, size) == [b"ab\n", b"cd", *TABLES]
+
+
+def test_a_text_that_is_cut_anywhere_is_an_error() -> None:
+    for end in range(len(TEXT)):
+        with pytest.raises(HaopError, match="has ended before"):
+            read(TEXT[:end], 7)
