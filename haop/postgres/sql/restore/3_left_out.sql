@@ -1,0 +1,88 @@
+-- Records what stays out, under the names that it had, and removes it from the catalogs that pg_dump reads.
+CREATE FUNCTION pg_temp.identity(classid oid, objid oid) RETURNS text RETURN (pg_identify_object(classid, objid, 0)).identity;
+
+-- Any role can make its table need another role's table, and must not get those rows that way.
+CREATE TEMP TABLE withheld AS
+SELECT each.oid FROM pg_class AS each JOIN pg_class AS root ON root.oid = coalesce(pg_partition_root(each.oid), each.oid)
+WHERE each.oid IN (TABLE relations) AND each.relkind = 'r' AND NOT EXISTS (
+    SELECT FROM (SELECT each.oid UNION SELECT pg_partition_ancestors(each.oid)) AS above
+    JOIN wanted ON key = pg_temp.key(each.tableoid, above.oid)
+) AND EXISTS (
+    SELECT FROM wanted JOIN objects USING (key) WHERE NOT pg_has_role(owner, root.relowner, 'USAGE')
+        AND (root.relrowsecurity OR NOT has_table_privilege(owner, root.oid, 'SELECT'))
+);
+
+CREATE TEMP TABLE left_out (kind, name) AS
+SELECT 'rows of other roles'' tables (ask for them with --table)', oid::regclass::text FROM withheld
+UNION SELECT 'foreign keys', pg_temp.identity(tableoid, oid) FROM pg_constraint
+WHERE contype = 'f' AND conparentid = 0 AND (conrelid IN (TABLE relations) OR confrelid IN (TABLE relations))
+UNION SELECT 'triggers', pg_temp.identity(tableoid, oid) FROM pg_trigger
+WHERE tgrelid IN (TABLE relations) AND NOT tgisinternal AND tgparentid = 0
+UNION SELECT 'policies', pg_temp.identity(tableoid, oid) FROM pg_policy WHERE polrelid IN (TABLE relations)
+UNION SELECT 'row-level security', oid::regclass::text FROM pg_class WHERE oid IN (TABLE relations) AND relrowsecurity
+UNION SELECT 'rules', pg_temp.identity(tableoid, oid) FROM pg_rewrite WHERE ev_class IN (TABLE relations) AND rulename <> '_RETURN'
+UNION SELECT 'grants', format('%s to %s', name, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END) FROM (
+    SELECT oid::regclass::text, relowner, relacl FROM pg_class WHERE oid IN (TABLE relations)
+    UNION ALL SELECT format('%s.%I', attrelid::regclass, attname), NULL, attacl FROM pg_attribute
+    WHERE attrelid IN (TABLE relations) AND NOT attisdropped
+    UNION ALL SELECT oid::regprocedure::text, proowner, proacl FROM pg_proc JOIN coming ON key = pg_temp.key(pg_proc.tableoid, oid)
+    UNION ALL SELECT oid::regtype::text, typowner, typacl FROM pg_type JOIN coming ON key = pg_temp.key(pg_type.tableoid, oid)
+    UNION ALL SELECT format('schema %I', nspname), nspowner, nspacl FROM pg_namespace JOIN asked ON schema = nspname AND name IS NULL
+) AS granted (name, owner, acl), aclexplode(acl) WHERE grantee IS DISTINCT FROM owner
+UNION SELECT 'large objects', format('those of %s.%I', attrelid::regclass, attname) FROM pg_attribute
+JOIN pg_class ON pg_class.oid = attrelid AND relkind IN ('r', 'p') AND NOT relispartition JOIN pg_type ON pg_type.oid = atttypid
+WHERE attrelid IN (TABLE relations) AND attnum > 0 AND EXISTS (SELECT FROM pg_largeobject_metadata)
+    AND 'oid'::regtype IN (atttypid, typbasetype, typelem, (SELECT typbasetype FROM pg_type AS each WHERE oid = pg_type.typelem))
+UNION SELECT 'large objects', count(*) || ' in the database' FROM pg_largeobject_metadata
+WHERE EXISTS (SELECT FROM asked WHERE name IS NULL) HAVING count(*) > 0
+UNION SELECT CASE kind WHEN 'ROUTINE' THEN 'dependent functions' ELSE 'dependent views' END, pg_temp.identity(classid, objid)
+FROM edges JOIN objects ON key = needer
+WHERE kind IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') AND needer NOT IN (SELECT key FROM coming)
+    AND needed IN (SELECT key FROM coming WHERE kind IN ('TABLE', 'VIEW', 'MATERIALIZED VIEW'))
+UNION SELECT CASE WHEN relispartition THEN 'foreign partitions' ELSE 'inheritance children' END, inhrelid::regclass::text
+FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')
+WHERE inhparent IN (TABLE relations) AND inhrelid NOT IN (TABLE relations)
+UNION SELECT 'links to parents', CASE WHEN relispartition
+    THEN format('%s was a partition of %s %s', inhrelid::regclass, inhparent::regclass, pg_get_expr(relpartbound, 0))
+    ELSE format('%s inherited from %s', inhrelid::regclass, inhparent::regclass) END
+FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')
+WHERE inhrelid IN (TABLE relations) AND inhparent NOT IN (TABLE relations)
+UNION SELECT 'rows of unlogged tables', oid::regclass::text FROM pg_class
+WHERE oid IN (TABLE relations) AND relkind = 'r' AND relpersistence = 'u'
+UNION SELECT 'rows of materialized views (computed again)', oid::regclass::text FROM pg_class
+WHERE oid IN (TABLE relations) AND relkind = 'm' AND relispopulated
+UNION SELECT 'tablespaces', format('%s in %I', pg_class.oid::regclass, spcname) FROM pg_class
+JOIN pg_tablespace ON pg_tablespace.oid = reltablespace WHERE pg_class.oid IN (TABLE relations)
+UNION SELECT 'publications', format('%s in %I', prrelid::regclass, pubname) FROM pg_publication_rel
+JOIN pg_publication ON pg_publication.oid = prpubid WHERE prrelid IN (TABLE relations)
+UNION SELECT 'subscriptions', srrelid::regclass::text FROM pg_subscription_rel WHERE srrelid IN (TABLE relations)
+UNION SELECT 'security labels', pg_temp.identity(classoid, objoid) FROM pg_seclabel JOIN coming ON key = pg_temp.key(classoid, objoid)
+UNION SELECT 'casts', pg_temp.identity(pg_cast.tableoid, oid) FROM pg_cast
+JOIN coming ON classid = 'pg_type'::regclass AND objid IN (castsource, casttarget)
+WHERE NOT EXISTS (SELECT FROM parts WHERE part = pg_temp.key(pg_cast.tableoid, oid))
+UNION SELECT 'other objects', format('the comment on schema %I', nspname)
+FROM asked JOIN pg_namespace ON nspname = schema AND name IS NULL
+WHERE obj_description(oid, 'pg_namespace') <> 'standard public schema'
+UNION SELECT 'other objects', pg_describe_object(classid, objid, 0)
+FROM asked JOIN pg_namespace ON nspname = schema AND name IS NULL
+JOIN pg_depend ON (refclassid, refobjid) = (pg_namespace.tableoid, oid)
+LEFT JOIN parts ON part = pg_temp.key(classid, objid)
+WHERE coalesce(whole = part, true) AND pg_temp.key(classid, objid) NOT IN (SELECT key FROM reached);
+
+DELETE FROM pg_constraint WHERE conrelid IN (TABLE relations) AND contype IN ('f', 't');
+DELETE FROM pg_trigger WHERE tgrelid IN (TABLE relations);
+DELETE FROM pg_policy WHERE polrelid IN (TABLE relations);
+DELETE FROM pg_rewrite WHERE ev_class IN (TABLE relations) AND rulename <> '_RETURN';
+UPDATE pg_class SET relrowsecurity = false, relforcerowsecurity = false WHERE oid IN (TABLE relations);
+UPDATE pg_proc SET proleakproof = false FROM coming WHERE key = pg_temp.key(pg_proc.tableoid, oid);  -- needs a superuser
+
+-- A table whose parent stays behind stands alone: else it would be attached to the live parent.
+CREATE TEMP TABLE detached AS
+WITH cut AS (DELETE FROM pg_inherits WHERE inhrelid IN (TABLE relations) AND inhparent NOT IN (TABLE relations) RETURNING inhrelid)
+TABLE cut;
+UPDATE pg_class SET relispartition = false, relpartbound = NULL WHERE oid IN (TABLE detached);
+UPDATE pg_attribute SET attislocal = true, attinhcount = 0 WHERE attrelid IN (TABLE detached);
+UPDATE pg_constraint SET conislocal = true, coninhcount = 0, conparentid = 0 WHERE conrelid IN (TABLE detached);
+-- And a sequence whose column stays behind has no owner.
+DELETE FROM pg_depend WHERE classid = 'pg_class'::regclass AND refclassid = classid AND deptype = 'a'
+    AND objid IN (TABLE relations) AND refobjid NOT IN (TABLE relations);
