@@ -1,18 +1,17 @@
 """restore: the cluster, or a table, as it was."""
 
-import re
 from datetime import datetime
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli.options import DryRunOption, YesOption, confirm_name, open_cluster
+from haop.cli.restore_table import DatabaseOption, SchemasOption, TablesOption, parse_wish, restore_tables
 
 if TYPE_CHECKING:
     from haop.model.backups import Target
     from haop.operations.cluster import Cluster
 
-_PART = re.compile(r'"((?:[^"]|"")+)"|([^".\s]+)')
 TimeOption = Annotated[
     str | None, typer.Option("--to-time", metavar="TIME", help="As 2026-01-31 12:00:00, in this machine's time zone.")
 ]
@@ -35,17 +34,16 @@ def restore(
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
     latest: Annotated[bool, typer.Option("--latest", help="To the last transaction that is archived.")] = False,
-    table: Annotated[
-        str | None,
-        typer.Option("--table", metavar="SCHEMA.TABLE", help="Only this table, into a new schema, beside today's."),
-    ] = None,
+    table: TablesOption = None,
+    schema: SchemasOption = None,
+    database: DatabaseOption = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
     """Restore a table, or the whole cluster, as it was at a moment.
 
-    With --table, nothing of today changes: the table appears in a new schema, and you copy from there what you need.
-    Without it, the whole cluster goes back, and what was written since then is gone from the database. The old data of
+    With --table or --schema, nothing of today changes: the tables appear in a new schema, and you copy from there.
+    Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
 
     \b
@@ -59,37 +57,13 @@ def restore(
       haop restore --latest
     """
     target = parse_target(to_time, to_name, to_lsn, latest=latest)
-    cluster = open_cluster(ctx, changing=None if dry_run or table else "restore", guarded=True)
-    if table:
-        _restore_table(cluster, target, table, dry_run=dry_run)
+    partial = bool(table or schema) or database is not None
+    cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore", guarded=True)
+    if partial:
+        wish = parse_wish(table or [], schema or [], database, cluster.project.spec.database)
+        restore_tables(cluster, target, wish, dry_run=dry_run)
     else:
         _restore_cluster(cluster, target, dry_run=dry_run, yes=yes)
-
-
-def _restore_table(cluster: "Cluster", target: "Target", table: str, *, dry_run: bool) -> None:
-    from haop.cli.console import OUT
-    from haop.cli.steps import Steps
-    from haop.model import backups
-    from haop.operations import restore_table
-    from haop.operations.backup import Store
-
-    schema, name = table_name(table)
-    choice = backups.choose(Store.of(cluster).read(), target)
-    if dry_run:
-        OUT.print(f"plan: copy {table} from {choice.summary}, with backup {choice.backup.id}", soft_wrap=True)
-        return
-    made = restore_table.execute(cluster, choice, schema, name, Steps())
-    OUT.print(f"{made.schema}.{made.name} has {made.rows} rows", soft_wrap=True)
-    place = f"{made.schema}.{_quoted(made.name)}"
-    OUT.print(
-        f"  if {table} is gone, move it back:   ALTER TABLE {place} SET SCHEMA {_quoted(schema)};", soft_wrap=True
-    )
-    OUT.print(f"  when you have what you need:  DROP SCHEMA {made.schema} CASCADE;", soft_wrap=True)
-
-
-def _quoted(name: str) -> str:
-    """A name as SQL needs it."""
-    return name if re.fullmatch("[a-z_][a-z0-9_]*", name) else '"{}"'.format(name.replace('"', '""'))
 
 
 def _restore_cluster(cluster: "Cluster", target: "Target", *, dry_run: bool, yes: bool) -> None:
@@ -114,23 +88,6 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, dry_run: bool, yes
     if old := restoring.old_data:
         OUT.print(old, soft_wrap=True)
     show_started(cluster, assessment, as_json=False)  # its exit code is that of the status
-
-
-def table_name(text: str) -> tuple[str, str]:
-    """Schema and name of a table; both may be quoted as in SQL.
-
-    >>> table_name("orders"), table_name('app."What is.it"')
-    (('public', 'orders'), ('app', 'What is.it'))
-
-    Raises:
-        Refused: it is no name.
-    """
-    from haop.errors import Refused
-
-    parts = [quoted.replace('""', '"') or plain for quoted, plain in _PART.findall(text)]
-    if not 1 <= len(parts) <= 2 or len(_PART.sub("", text)) != len(parts) - 1:
-        raise Refused(f"{text!r} is no name of a table", hint='as in SQL: orders, app.orders, app."Orders"')
-    return ("public", parts[0]) if len(parts) == 1 else (parts[0], parts[1])
 
 
 def parse_time(text: str) -> datetime:

@@ -1,4 +1,4 @@
-"""The commands that bring back a table, the whole cluster, or a cluster that has lost all its nodes."""
+"""The commands that bring back the whole cluster, or a cluster that has lost all its nodes."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -18,28 +18,10 @@ from tests.conftest import Haop, only_local
 from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
 
-TABLES = """
-    CREATE SCHEMA app;
-    CREATE TABLE app.customers (id int PRIMARY KEY);
-    CREATE TABLE app.orders (
-        id serial PRIMARY KEY, customer int REFERENCES app.customers, "what is it" text,
-        twice int GENERATED ALWAYS AS (id * 2) STORED, gone int
-    );
-    ALTER TABLE app.orders DROP COLUMN gone;
-    CREATE INDEX ON app.orders ("what is it");
-    CREATE VIEW app.seen AS SELECT id FROM app.customers;
-    CREATE TABLE app."Parts" (id int, at date) PARTITION BY RANGE (at);
-    CREATE TABLE app.parts_1 PARTITION OF app."Parts" FOR VALUES FROM ('2026-01-01') TO ('2027-01-01');
-    INSERT INTO app.customers VALUES (1);
-    INSERT INTO app.orders (customer, "what is it") SELECT 1, E'tab\\tand €' || n FROM generate_series(1, 500) AS n;
-    INSERT INTO app."Parts" SELECT n, '2026-06-01' FROM generate_series(1, 7) AS n;
-    GRANT USAGE ON SCHEMA app TO PUBLIC"""
-
 
 @pytest.fixture(scope="module")
 def shared(runtime: str) -> Iterator[Cluster]:
     with archived(runtime) as cluster:
-        support.sql(cluster, support.primary_of(cluster), TABLES, database="shop")
         write(cluster, 1, 10)
         take(cluster)
         yield cluster
@@ -47,90 +29,6 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 def ask(cluster: Cluster, statement: str) -> list[tuple[object, ...]]:
     return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
-
-
-@pytest.mark.core("local", "compose")
-def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Haop) -> None:
-    where = ("-C", str(shared.project.root))
-    assert haop(*where, "restore-point", "before").code == 0
-    ask(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
-    for name, rows in (("orders", 500), ("Parts", 7)):
-        done = haop(*where, "restore", "--table", f"app.{name}", "--to-name", "before")
-        assert done.code == 0, done.err
-        (found,) = re.findall(rf"^(restored_\w+)\.{name} has {rows} rows", done.out, re.MULTILINE)
-        assert ask(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
-        owner = f"SELECT tableowner FROM pg_tables WHERE schemaname = '{found}'"
-        assert ask(shared, owner) == [(shared.project.spec.owner,)]
-        if name == "orders":
-            ask(shared, f"ALTER TABLE {found}.orders SET SCHEMA app")
-    assert ask(shared, 'SELECT "what is it", twice FROM app.orders WHERE id = 500') == [("tab\tand €500", 1000)]
-    ask(shared, "INSERT INTO app.orders (customer) VALUES (1)")  # its sequence goes on, its key is one
-    assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
-
-
-def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluster, haop: Haop) -> None:
-    """Nothing of today changes; and nobody who may create a table can make haop run anything."""
-    where = ("-C", str(shared.project.root))
-    ask(
-        shared,
-        r"""
-        CREATE TABLE m (at int, body text DEFAULT E'one\n\\two\n\\unrestrict three\nfour') PARTITION BY RANGE (at);
-        CREATE TABLE m1 PARTITION OF m FOR VALUES FROM (1) TO (2);
-        CREATE TABLE parent (id int);
-        CREATE TABLE child () INHERITS (parent);
-        CREATE TABLE numbered (id serial, at int) PARTITION BY RANGE (at);
-        CREATE TYPE mood AS ENUM ('calm');
-        CREATE TABLE moods (feeling mood);
-        CREATE UNLOGGED TABLE unlogged (id int);
-        INSERT INTO m VALUES (1); INSERT INTO parent VALUES (1); INSERT INTO child VALUES (2);
-        ALTER TABLE parent ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""",
-    )
-    assert haop(*where, "restore-point", "parts").code == 0
-    ask(shared, "ALTER TABLE m DETACH PARTITION m1; DROP TYPE mood CASCADE; DROP TABLE numbered")
-    found = {}
-    for name in ("m1", "child", "parent"):
-        done = haop(*where, "restore", "--table", name, "--to-name", "parts")
-        assert done.code == 0, done.err
-        ((found[name], rows),) = re.findall(rf"^(restored_\w+)\.{name} has (\d+) rows", done.out, re.MULTILINE)
-        assert rows == "1"
-    assert ask(shared, f"SELECT body FROM {found['m1']}.m1") == [("one\n\\two\n\\unrestrict three\nfour",)]
-    ask(shared, f"INSERT INTO {found['m1']}.m1 VALUES (7)")
-    assert ask(shared, f"SELECT body FROM {found['m1']}.m1 WHERE at = 7") == ask(shared, "SELECT body FROM m1")
-    assert ask(shared, "SELECT (SELECT count(*) FROM m), (SELECT count(*) FROM child)") == [(0, 1)]
-    assert ask(shared, f"SELECT relrowsecurity FROM pg_class WHERE oid = '{found['parent']}.parent'::regclass") == [
-        (False,)
-    ]
-    assert haop(*where, "restore", "--table", "numbered", "--to-name", "parts").code == 0
-    for name, said in (("moods", 'type "public.mood" does not exist'), ("unlogged", "is unlogged")):
-        done = haop(*where, "restore", "--table", name, "--to-name", "parts")
-        assert (done.code, said in done.err, "Traceback" in done.err) == (1, True, False), done.err
-
-
-def test_the_applications_code_never_runs_as_the_superuser(shared: Cluster, haop: Haop) -> None:
-    """Not even while a statement is planned."""
-    login = shared.accounts.application
-    with support.connect(shared, support.primary_of(shared), login) as link:
-        link.execute(
-            """
-            CREATE FUNCTION tell() RETURNS int LANGUAGE plpgsql AS $$ BEGIN
-                IF (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user OR rolname = session_user
-                    ORDER BY rolsuper DESC LIMIT 1) THEN RAISE 'as the superuser'; END IF;
-                RETURN 1;
-            END $$;
-            CREATE FUNCTION constant(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
-                RETURN public.tell();
-            END $$;
-            CREATE TABLE trap (id int PRIMARY KEY, note text DEFAULT public.constant(1)::text);
-            CREATE INDEX ON trap ((id + public.constant(1)));
-            CREATE TABLE traps (id int, note text) PARTITION BY RANGE ((id + public.constant(1)));
-            CREATE TABLE traps_1 PARTITION OF traps FOR VALUES FROM (0) TO (10);
-            INSERT INTO trap VALUES (1); INSERT INTO traps VALUES (1)"""
-        )
-    where = ("-C", str(shared.project.root))
-    assert haop(*where, "restore-point", "trap").code == 0
-    for name in ("trap", "traps", "traps_1"):
-        done = haop(*where, "restore", "--table", name, "--to-name", "trap")
-        assert (done.code, f".{name} has 1 rows" in done.out) == (0, True), done.err
 
 
 def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
@@ -143,9 +41,6 @@ def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) 
         (("restore", "--to-time", "2001-01-01"), 2, "possible: 20"),
         (("restore", "--latest"), 2, "not a terminal"),
         (("restore", "--to-time", ""), 2, "restore to which moment?"),
-        (("restore", "--latest", "--table", "app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
-        (("restore", "--latest", "--table", "a.b.c"), 2, "is no name of a table"),
-        (("restore", "--latest", "--table", "app.seen"), 1, "app.seen is not a table"),
         (("restore-point", "a b"), 2, "letters, digits"),
         (("backup", "keep", "20010101T000000Z"), 1, "there is no backup 20010101T000000Z"),
     ):

@@ -1,0 +1,362 @@
+"""`haop restore --table` and `--schema`: tables come back as they were, and all that stays out is said."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+import psycopg
+import pytest
+
+from haop.operations.cluster import Cluster
+from tests import support
+from tests.backup.support import archived, take
+from tests.conftest import Haop
+
+TABLES = """
+    CREATE SCHEMA app;
+    CREATE TABLE app.customers (id int PRIMARY KEY);
+    CREATE TABLE app.orders (
+        id serial PRIMARY KEY, customer int REFERENCES app.customers, "what is it" text,
+        twice int GENERATED ALWAYS AS (id * 2) STORED, gone int
+    );
+    ALTER TABLE app.orders DROP COLUMN gone;
+    CREATE INDEX ON app.orders ("what is it");
+    CREATE VIEW app.seen AS SELECT id FROM app.customers;
+    CREATE TABLE app."Parts" (id int, at date) PARTITION BY RANGE (at);
+    CREATE TABLE app.parts_1 PARTITION OF app."Parts" FOR VALUES FROM ('2026-01-01') TO ('2027-01-01');
+    INSERT INTO app.customers VALUES (1);
+    INSERT INTO app.orders (customer, "what is it") SELECT 1, E'tab\\tand €' || n FROM generate_series(1, 500) AS n;
+    INSERT INTO app."Parts" SELECT n, '2026-06-01' FROM generate_series(1, 7) AS n;
+    GRANT USAGE ON SCHEMA app TO PUBLIC"""
+
+NEEDS = """
+    CREATE SCHEMA "user"; CREATE SCHEMA old; CREATE SCHEMA tools;
+    CREATE EXTENSION citext SCHEMA tools; CREATE EXTENSION hstore;
+    CREATE TYPE kept AS ENUM ('a', 'b');
+    CREATE TYPE changed AS ENUM ('x', 'y');
+    CREATE DOMAIN over_changed AS changed;
+    CREATE TYPE "user"."Co""lor%s" AS ENUM ('red', 'green', 'blue');
+    CREATE FUNCTION tools.least_allowed() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 0; END';
+    CREATE FUNCTION plain(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
+    CREATE FUNCTION allowed(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql
+        AS 'BEGIN RETURN plain($1) > tools.least_allowed(); END';
+    CREATE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN $1 * 2;
+    CREATE FUNCTION warm("user"."Co""lor%s"[]) RETURNS bool IMMUTABLE RETURN $1[1] = 'red';
+    CREATE OPERATOR ### (RIGHTARG = "user"."Co""lor%s"[], FUNCTION = warm);
+    CREATE DOMAIN positive AS int CHECK (allowed(VALUE));
+    CREATE TYPE pair AS (n positive, color "user"."Co""lor%s");
+    CREATE TYPE span AS RANGE (subtype = float8);
+    CREATE COLLATION bytes FROM "C";
+    CREATE TEXT SEARCH CONFIGURATION words (COPY = simple);
+    CREATE SEQUENCE gone_numbers START 1000; CREATE SEQUENCE live_numbers; CREATE SEQUENCE reset_numbers;
+    CREATE TABLE events (
+        id bigint GENERATED ALWAYS AS IDENTITY, n serial, a int DEFAULT nextval('gone_numbers'),
+        b int DEFAULT nextval('live_numbers'), c int DEFAULT nextval('reset_numbers'), at int NOT NULL,
+        color "user"."Co""lor%s" NOT NULL DEFAULT 'red', colors "user"."Co""lor%s"[] DEFAULT '{red}',
+        k kept DEFAULT 'a', o over_changed DEFAULT 'y', p pair DEFAULT '(1,red)', s span DEFAULT span(1, 2),
+        m span_multirange DEFAULT '{[1,2)}', mail tools.citext DEFAULT 'A@b', h hstore DEFAULT 'a=>1',
+        t text COLLATE bytes DEFAULT E'\\\\.', g int GENERATED ALWAYS AS (twice(at)) STORED,
+        PRIMARY KEY (id, at, color), CHECK (allowed(at))
+    ) PARTITION BY RANGE (at);
+    CREATE TABLE old.events PARTITION OF events FOR VALUES FROM (0) TO (100) WITH (fillfactor = 70);
+    CREATE TABLE events_mid PARTITION OF events FOR VALUES FROM (100) TO (200) PARTITION BY HASH (color);
+    CREATE TABLE "user"."mid
+0 :smile:" PARTITION OF events_mid FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+    CREATE TABLE "user"."Mid 1" PARTITION OF events_mid FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+    CREATE TABLE events_rest PARTITION OF events DEFAULT;
+    CREATE TABLE events_none PARTITION OF events FOR VALUES FROM (5000) TO (6000);
+    CREATE INDEX ON events (twice(at)) WHERE ### colors;
+    CREATE INDEX ON events USING gin (to_tsvector('words', t));
+    CREATE STATISTICS events_seen ON a, b FROM events;
+    COMMENT ON TABLE events IS 'what happened'; COMMENT ON COLUMN events.at IS 'when';
+    ALTER TABLE events_rest REPLICA IDENTITY FULL;
+    INSERT INTO events (at, color)
+        SELECT n, (enum_range(NULL::"user"."Co""lor%s"))[n % 3 + 1] FROM generate_series(1, 300) AS n"""
+SHAPE = """
+    SELECT relid::text, parentrelid::text, pg_get_expr(relpartbound, oid), pg_get_partkeydef(oid), reloptions,
+        relreplident, obj_description(oid), col_description(oid, 6),
+        ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = relid ORDER BY 1),
+        ARRAY(SELECT indisvalid FROM pg_index WHERE indrelid = relid),
+        (SELECT count(*) FROM pg_statistic_ext WHERE stxrelid = relid)
+    FROM pg_partition_tree('events') JOIN pg_class ON oid = relid ORDER BY 1"""
+UNPRIVILEGED = """
+    CREATE FUNCTION unprivileged(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+        IF EXISTS (SELECT FROM pg_roles WHERE rolsuper AND pg_has_role(session_user, oid, 'MEMBER'))
+            AND current_setting('application_name') IN ('haop', 'psql', 'pg_dump')
+            AND current_setting('test.setup', true) IS NULL THEN RAISE 'as the superuser'; END IF;
+        RETURN $1;
+    END $$"""
+
+
+@pytest.fixture(scope="module")
+def shared(runtime: str) -> Iterator[Cluster]:
+    with archived(runtime) as cluster:
+        support.sql(cluster, support.primary_of(cluster), TABLES, database="shop")
+        take(cluster)
+        yield cluster
+
+
+def ask(cluster: Cluster, statement: str, database: str = "shop") -> list[tuple[object, ...]]:
+    return support.sql(cluster, support.primary_of(cluster), statement, database=database)
+
+
+def as_application(cluster: Cluster, statement: str, database: str = "shop") -> list[tuple[object, ...]]:
+    login = replace(cluster.accounts.application, database=database)
+    with support.connect(cluster, support.primary_of(cluster), login) as link:
+        cursor = link.execute(statement.encode())
+        return cursor.fetchall() if cursor.description else []
+
+
+def mark(cluster: Cluster, haop: Haop, name: str) -> None:
+    assert haop("-C", str(cluster.project.root), "restore-point", name).code == 0
+
+
+def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
+    done = haop("-C", str(cluster.project.root), "restore", "--to-name", point, *options)
+    assert done.code == 0, done.err
+    print(done.out)
+    return done.out
+
+
+def advice(out: str) -> str:
+    """The printed statements: move back, then drop the new schemas."""
+    (move,), (drop,) = re.findall("ALTER TABLE .*;", out), re.findall("DROP SCHEMA .*;", out)
+    return f"{move} {drop}"
+
+
+@pytest.mark.core("local", "compose")
+def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Haop) -> None:
+    where = ("-C", str(shared.project.root))
+    assert haop(*where, "restore-point", "before").code == 0
+    ask(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
+    for name, rows in (("orders", 500), ("Parts", 7)):
+        done = haop(*where, "restore", "--table", f"app.{name}", "--to-name", "before")
+        assert done.code == 0, done.err
+        (found,) = re.findall(rf"^(restored_\w+)\.{name} has {rows} rows", done.out, re.MULTILINE)
+        assert ask(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
+        owner = f"SELECT tableowner FROM pg_tables WHERE schemaname = '{found}'"
+        assert ask(shared, owner) == [(shared.project.spec.owner,)]
+        if name == "orders":
+            ask(shared, f"ALTER TABLE {found}.orders SET SCHEMA app")
+    assert ask(shared, 'SELECT "what is it", twice FROM app.orders WHERE id = 500') == [("tab\tand €500", 1000)]
+    ask(shared, "INSERT INTO app.orders (customer) VALUES (1)")  # its sequence goes on, its key is one
+    assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
+
+
+def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluster, haop: Haop) -> None:
+    """Nothing of today changes; and nobody who may create a table can make haop run anything."""
+    where = ("-C", str(shared.project.root))
+    ask(
+        shared,
+        r"""
+        CREATE TABLE m (at int, body text DEFAULT E'one\n\\two\n\\unrestrict three\nfour') PARTITION BY RANGE (at);
+        CREATE TABLE m1 PARTITION OF m FOR VALUES FROM (1) TO (2);
+        CREATE TABLE parent (id int);
+        CREATE TABLE child () INHERITS (parent);
+        CREATE TABLE numbered (id serial, at int) PARTITION BY RANGE (at);
+        CREATE TYPE mood AS ENUM ('calm');
+        CREATE TABLE moods (feeling mood);
+        CREATE UNLOGGED TABLE unlogged (id int);
+        INSERT INTO m VALUES (1); INSERT INTO parent VALUES (1); INSERT INTO child VALUES (2);
+        ALTER TABLE parent ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""",
+    )
+    assert haop(*where, "restore-point", "parts").code == 0
+    ask(shared, "ALTER TABLE m DETACH PARTITION m1; DROP TYPE mood CASCADE; DROP TABLE numbered")
+    found = {}
+    for name in ("m1", "child", "parent"):
+        done = haop(*where, "restore", "--table", name, "--to-name", "parts")
+        assert done.code == 0, done.err
+        ((found[name], rows),) = re.findall(rf"^(restored_\w+)\.{name} has (\d+) rows", done.out, re.MULTILINE)
+        assert rows == "1"
+    assert ask(shared, f"SELECT body FROM {found['m1']}.m1") == [("one\n\\two\n\\unrestrict three\nfour",)]
+    ask(shared, f"INSERT INTO {found['m1']}.m1 VALUES (7)")
+    assert ask(shared, f"SELECT body FROM {found['m1']}.m1 WHERE at = 7") == ask(shared, "SELECT body FROM m1")
+    assert ask(shared, "SELECT (SELECT count(*) FROM m), (SELECT count(*) FROM child)") == [(0, 1)]
+    assert ask(shared, f"SELECT relrowsecurity FROM pg_class WHERE oid = '{found['parent']}.parent'::regclass") == [
+        (False,)
+    ]
+    assert haop(*where, "restore", "--table", "numbered", "--table", "moods", "--to-name", "parts").code == 0
+    done = haop(*where, "restore", "--table", "unlogged", "--to-name", "parts")
+    assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
+
+
+def test_the_applications_code_never_runs_as_the_superuser(shared: Cluster, haop: Haop) -> None:
+    """Not even while a statement is planned."""
+    login = shared.accounts.application
+    with support.connect(shared, support.primary_of(shared), login) as link:
+        link.execute(
+            """
+            CREATE FUNCTION tell() RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+                IF (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user OR rolname = session_user
+                    ORDER BY rolsuper DESC LIMIT 1) THEN RAISE 'as the superuser'; END IF;
+                RETURN 1;
+            END $$;
+            CREATE FUNCTION constant(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+                RETURN public.tell();
+            END $$;
+            CREATE TABLE trap (id int PRIMARY KEY, note text DEFAULT public.constant(1)::text);
+            CREATE INDEX ON trap ((id + public.constant(1)));
+            CREATE TABLE traps (id int, note text) PARTITION BY RANGE ((id + public.constant(1)));
+            CREATE TABLE traps_1 PARTITION OF traps FOR VALUES FROM (0) TO (10);
+            INSERT INTO trap VALUES (1); INSERT INTO traps VALUES (1)"""
+        )
+    where = ("-C", str(shared.project.root))
+    assert haop(*where, "restore-point", "trap").code == 0
+    for name in ("trap", "traps", "traps_1"):
+        done = haop(*where, "restore", "--table", name, "--to-name", "trap")
+        assert (done.code, f".{name} has 1 rows" in done.out) == (0, True), done.err
+
+
+def test_a_table_comes_back_with_its_shape_and_all_that_it_needs(shared: Cluster, haop: Haop) -> None:
+    as_application(shared, NEEDS)
+    rows = "SELECT e::text FROM events AS e ORDER BY id"
+    before = as_application(shared, SHAPE), as_application(shared, rows)
+    mark(shared, haop, "needs")
+    as_application(
+        shared,
+        """
+        DROP TABLE events; DROP SCHEMA "user", old, tools CASCADE; DROP TYPE pair, span; DROP DOMAIN positive;
+        DROP FUNCTION allowed, plain; DROP COLLATION bytes; DROP TEXT SEARCH CONFIGURATION words;
+        DROP SEQUENCE gone_numbers; ALTER SEQUENCE reset_numbers RESTART; SELECT setval('live_numbers', 9000);
+        ALTER TYPE changed RENAME VALUE 'y' TO 'z'; CREATE TABLE events_pkey ();
+        CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN 0""",
+    )
+    ask(shared, "CREATE SCHEMA moved AUTHORIZATION shop; ALTER EXTENSION hstore SET SCHEMA moved")
+    out = restore(shared, haop, "needs", "--table", "events")
+    assert re.match(r"restored_\d+_\d+\.events has 300 rows\n", out)
+    assert "extensions created: citext in tools" in out
+    assert "today's are used: sequence public.live_numbers, type public.kept\n" in out
+    assert "not restored" not in out
+    assert ask(shared, "SELECT to_regproc('plain'), to_regproc('tools.least_allowed')") == [(None, None)]
+    as_application(shared, advice(out))
+    assert (as_application(shared, SHAPE), as_application(shared, rows)) == before
+    added = "INSERT INTO events (at) VALUES (150) RETURNING id > 300, n > 300, a >= 1300, b, c > 300, g, k = 'a'::kept"
+    assert as_application(shared, added) == [(True, True, True, 9001, True, 300, True)]
+    assert as_application(shared, "SELECT twice(1), enum_range(NULL::changed)::text") == [(0, "{x,z}")]
+
+
+def test_all_that_stays_out_is_said_and_nobody_gains_a_right(shared: Cluster, haop: Haop) -> None:
+    ask(
+        shared,
+        """
+        CREATE ROLE guest; CREATE SCHEMA said;
+        CREATE FUNCTION said.who() RETURNS text SECURITY DEFINER RETURN current_user;
+        ALTER FUNCTION said.who OWNER TO guest; REVOKE ALL ON FUNCTION said.who FROM PUBLIC;
+        CREATE TABLE said.files (id int PRIMARY KEY, body oid, who text DEFAULT said.who());
+        CREATE TABLE said.more () INHERITS (said.files);
+        CREATE TABLE said.most () INHERITS (said.files);
+        CREATE TABLE said.links (file int CONSTRAINT to_file REFERENCES said.files);
+        CREATE TABLE said.parts (id serial PRIMARY KEY, at int GENERATED ALWAYS AS IDENTITY) PARTITION BY LIST (id);
+        CREATE TABLE said.part PARTITION OF said.parts FOR VALUES IN (1);
+        CREATE VIEW said.seen AS TABLE said.files;
+        CREATE TRIGGER lazy BEFORE UPDATE ON said.files FOR EACH ROW
+            EXECUTE FUNCTION suppress_redundant_updates_trigger();
+        CREATE RULE never AS ON DELETE TO said.files DO INSTEAD NOTHING;
+        CREATE POLICY mine ON said.files USING (true); ALTER TABLE said.files ENABLE ROW LEVEL SECURITY;
+        GRANT SELECT ON said.files TO guest;
+        INSERT INTO said.files VALUES (1, lo_from_bytea(0, 'x')); INSERT INTO said.more VALUES (2);
+        INSERT INTO said.parts DEFAULT VALUES;
+        CREATE TABLE said.secret AS SELECT 1 AS pin;
+        CREATE TABLE said.bait (copy said.secret); ALTER TABLE said.bait OWNER TO guest""",
+    )
+    mark(shared, haop, "said")
+    ask(shared, "DROP SCHEMA said CASCADE")
+    out = restore(shared, haop, "said", *(f"--table=said.{name}" for name in ("files", "more", "part", "bait")))
+    assert re.findall(r"\.(\w+) has (\d+) rows", out) == [
+        ("files", "1"), ("more", "1"), ("part", "1"), ("bait", "0"), ("secret", "0"),
+    ]  # fmt: skip
+    assert set(re.findall("not restored: (.*)", out)) == {
+        "dependent views: said.seen",
+        "foreign keys: to_file on said.links",
+        "grants: said.files to guest",
+        "inheritance children: said.most",
+        "large objects: those of said.files.body, those of said.more.body",
+        "links to parents: said.part was a partition of said.parts FOR VALUES IN (1)",
+        "owners (now shop): guest, postgres",
+        "policies: mine on said.files",
+        "row-level security: said.files",
+        "rows of other roles' tables (ask for them with --table): said.secret",
+        "rules: never on said.files",
+        "SECURITY DEFINER: said.who",
+        "triggers: lazy on said.files",
+    }
+    as_application(shared, advice(out))
+    assert as_application(shared, "SELECT id FROM said.files ORDER BY 1") == [(1,), (2,)]
+    rights = "SELECT prosecdef, has_function_privilege('guest', oid, 'EXECUTE') FROM pg_proc WHERE proname = 'who'"
+    assert ask(shared, rights) == [(False, False)]
+
+
+def test_a_schema_of_another_database_comes_back_to_its_owner(shared: Cluster, haop: Haop) -> None:
+    other, roles = "host=an other", "SELECT rolname FROM pg_roles ORDER BY 1"
+    ask(shared, "CREATE ROLE clerk")
+    ask(shared, f'CREATE DATABASE "{other}"')
+    ask(
+        shared,
+        f"""
+        SET test.setup = yes; {UNPRIVILEGED}; CREATE SCHEMA books AUTHORIZATION clerk;
+        CREATE TABLE plain AS SELECT 1 AS id;
+        SET ROLE clerk;
+        CREATE TYPE books.side AS ENUM ('debit'); CREATE TYPE books.unused AS (a int);
+        CREATE SEQUENCE books.numbers; SELECT setval('books.numbers', 70);
+        CREATE TABLE books.entries (id serial CHECK (unprivileged(id) > 0), side books.side);
+        CREATE UNLOGGED TABLE books.scratch AS SELECT 1 AS id;
+        INSERT INTO books.entries (side) VALUES ('debit'), ('debit');
+        CREATE VIEW books.seen AS TABLE books.entries;
+        CREATE MATERIALIZED VIEW books.total AS SELECT count(*) FROM books.seen;
+        CREATE FUNCTION books.id_of(books.entries) RETURNS int SECURITY DEFINER RETURN $1.id;
+        CREATE AGGREGATE books.added(int) (SFUNC = int4pl, STYPE = int);
+        CREATE FUNCTION books.same(int) RETURNS int IMMUTABLE RETURN $1;
+        RESET ROLE;
+        CREATE TABLE risky (id int); CREATE INDEX ON risky (books.same(id));
+        CREATE EXTENSION pg_buffercache; CREATE TABLE buffers (page pg_buffercache)""",
+        other,
+    )
+    mark(shared, haop, "books")
+    ask(shared, "DROP SCHEMA books CASCADE; DROP TABLE plain, buffers; DROP EXTENSION pg_buffercache", other)
+    before, where = ask(shared, roles), ("-C", str(shared.project.root))
+
+    out = restore(shared, haop, "books", "--database", other, "--schema", "books")
+    assert (".entries has 2 rows" in out, "rows of unlogged tables: books.scratch" in out) == (True, True)
+    with pytest.raises(psycopg.errors.InsufficientPrivilege):
+        as_application(shared, f"TABLE {out.split('.')[0]}.entries", other)
+    ask(shared, advice(out), other)
+    found = """SELECT books.added(books.id_of(e)), (TABLE books.total), (SELECT count(*) FROM books.seen),
+        nextval('books.numbers'), '(1)'::books.unused::text FROM books.entries AS e"""
+    assert ask(shared, found, other) == [(3, 2, 2, 71, "(1)")]
+    owners = "SELECT proowner::regrole::text, prosecdef FROM pg_proc WHERE proname = 'id_of'"
+    assert ask(shared, owners, other) == [("clerk", True)]
+
+    assert "owned by postgres" in restore(shared, haop, "books", "--database", other, "--table", "plain")
+    schemas = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)
+    done = haop(*where, "restore", "--to-name", "books", "--database", other, "--table", "buffers")
+    assert (done.code, 'CREATE EXTENSION "pg_buffercache"' in done.err) == (1, True), done.err
+    assert (ask(shared, roles), ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)) == (before, schemas)
+
+    # Autovacuum would run the clerk's function as the table's owner.
+    new = restore(shared, haop, "books", "--database", other, "--table", "risky").split(".")[0]
+    owner = "SELECT rolname, rolsuper, rolcanlogin FROM pg_tables JOIN pg_roles ON rolname = tableowner"
+    assert ask(shared, f"{owner} WHERE schemaname = '{new}'", other) == [(new, False, False)]
+
+
+def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
+    mark(shared, haop, "mistakes")
+    ask(shared, "CREATE DATABASE later")
+    before = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
+    for arguments, code, said in (
+        (("--table", "app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
+        (("--table", "app.customers", "--table", "app.seen"), 1, "app.seen is not a table"),
+        (("--schema", "nothing"), 1, "no schema nothing then; schemas: app"),
+        (("--table", "t", "--database", "later"), 1, "no database later then; databases: "),
+        (("--table", "t", "--database", "never"), 2, "CREATE DATABASE never"),
+        (("--table", "t", "--database", "never", "--dry-run"), 2, "CREATE DATABASE never"),
+        (("--table", "a.b.c"), 2, "is no name of a table"),
+        (("--table", "a b"), 2, "is no name of a table"),
+        (("--table", "", "--yes"), 2, "is no name"),
+        (("--table", "\udcff"), 2, "is no name"),
+        (("--schema", "a.b"), 2, "is no name of a schema"),
+        (("--table", "pg_catalog.pg_authid"), 2, "is a system schema"),
+        (("--database", "shop", "--yes"), 2, "needs --table or --schema"),
+    ):
+        done = haop("-C", str(shared.project.root), "restore", "--to-name", "mistakes", *arguments)
+        assert (done.code, said in done.err) == (code, True), (arguments, done)
+    assert ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
