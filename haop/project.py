@@ -139,7 +139,7 @@ class Project:
         except (OSError, UnicodeDecodeError) as error:
             raise BadConfiguration(f"{path}: cannot be read ({error})") from error
         unused = set() if self.spec.in_containers else {"cluster_id"}
-        more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.keys]
+        more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
         return Secrets.from_environment(values, path, unused, more)
 
     def record(

@@ -5,13 +5,12 @@ from contextlib import closing, nullcontext
 from dataclasses import dataclass, replace
 
 from haop.backup.move_back import MoveBack, move_back, quoted
+from haop.backup.recovery import Recovery
 from haop.clock import SYSTEM_CLOCK
 from haop.control.audit import audited
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import session
-from haop.model.backups import Choice
 from haop.model.endpoint import Endpoint
-from haop.operations.backup import Store, explained, recovered
 from haop.operations.cluster import Cluster
 from haop.postgres import filling, live_objects, loading_role
 from haop.postgres.connection import Login, connected
@@ -63,7 +62,7 @@ def destination(cluster: Cluster, wish: Wish) -> Endpoint:
     return primary.endpoint
 
 
-def execute(cluster: Cluster, choice: Choice, wish: Wish, progress: Progress) -> Restored:
+def execute(cluster: Cluster, recovery: Recovery, wish: Wish, progress: Progress) -> Restored:
     """Recover a backup in a place of its own, and copy the tables from there into a new schema, with what they need.
 
     Raises:
@@ -71,7 +70,7 @@ def execute(cluster: Cluster, choice: Choice, wish: Wish, progress: Progress) ->
         Refused: the cluster does not have the database.
         HaopError: it failed; nothing was changed, unless the hint says what to drop.
     """
-    store, new = Store.of(cluster), f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
+    new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     place, admin = destination(cluster, wish), replace(cluster.accounts.admin, database=wish.database)
     application = replace(cluster.accounts.application, session=session.own(cluster.project.spec.postgres))
     with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
@@ -80,9 +79,8 @@ def execute(cluster: Cluster, choice: Choice, wish: Wish, progress: Progress) ->
         request = live_objects.request(link, asked, application.user if as_application else admin.user)
     with (
         audited(cluster.project, "restore table") as outcome,
-        progress.step(f"recover {wish}: {choice.summary}") as say,
-        explained(),
-        closing(recovered(store, choice, say, "table", wish.database, new, *request)) as pieces,
+        progress.step(f"recover {wish}: {recovery.route.title}") as say,
+        closing(recovery.run(say, "table", wish.database, new, *request)) as pieces,
     ):
         printed = Printed(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
         with (

@@ -4,9 +4,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.cli import healing
+from haop.cli import healing, targets
 from haop.cli.options import JsonOption, YesOption, confirm, node_argument, open_cluster
 from haop.cli.setup import warn_of_git
+from haop.cli.targets import AcceptLossOption, LineOption, LsnOption, NameOption, TimeOption
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from haop.operations.cluster import Cluster
     from haop.operations.status import Assessment
 
-_FROM_BACKUP = "If all nodes have lost their data: begin with the latest state of the backups."
+_FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
 
 
 def register(app: typer.Typer) -> None:
@@ -35,6 +36,11 @@ def up(
         ),
     ] = False,
     from_backup: Annotated[bool, typer.Option("--from-backup", help=_FROM_BACKUP)] = False,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    to_lsn: LsnOption = None,
+    line: LineOption = None,
+    accept_loss: AcceptLossOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -54,12 +60,17 @@ def up(
       haop up --yes           also restart nodes, one after the other, if a setting requires it
       haop up --prune         after removing a node from haop.toml
       haop up --from-backup   after the loss of all nodes
+      haop up --from-backup --to-time "2026-01-31 12:00"
     """
-    from haop.cli.console import ERR
+    from haop.cli.console import ERR, warn
     from haop.cli.steps import Steps
-    from haop.operations import programs, restore
+    from haop.operations import programs
     from haop.operations.up import up as operation
 
+    request = targets.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
+    if not from_backup and (to_time or to_name or to_lsn or line or accept_loss):
+        hint = "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore"
+        raise Refused("a target, --line and --accept-loss are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up")
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
         warn_of_git(cluster.project)
@@ -69,9 +80,15 @@ def up(
         ERR.print(remark, style="dim", soft_wrap=True)
     for change in programs.changes(cluster.project):
         ERR.print(change, style="yellow", soft_wrap=True)
+    origin = None
     if from_backup:
-        restore.begin(cluster, Steps())
+        from haop.backup.from_backup import begin
+
+        recovery, origin = begin(cluster, request, Steps())
+        targets.print_result(recovery, as_json=as_json)
     assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune)
+    if origin and (problem := origin.fetch_rest()):
+        warn(problem, "they are still there: haop backup list --offsite")
     show_started(cluster, assessment, as_json=as_json)
 
 

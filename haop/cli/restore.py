@@ -1,30 +1,25 @@
 """restore: the cluster, or a table, as it was."""
 
-from datetime import datetime
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli.options import DryRunOption, YesOption, confirm_name, open_cluster
 from haop.cli.restore_table import DatabaseOption, SchemasOption, TablesOption, parse_wish, restore_tables
+from haop.cli.targets import AcceptLossOption, LsnOption, NameOption, TimeOption, parse_target, print_result
 
 if TYPE_CHECKING:
-    from haop.model.backups import Target
+    from haop.backup.choice import Target
     from haop.operations.cluster import Cluster
-
-TimeOption = Annotated[
-    str | None, typer.Option("--to-time", metavar="TIME", help="As 2026-01-31 12:00:00, in this machine's time zone.")
-]
-_NAMED = "Of a haop restore-point; the newest of that name."
-NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAMED)]
-LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
 
 
 def register(app: typer.Typer) -> None:
     """Add the commands."""
     from haop.cli.backup import restore_point
+    from haop.cli.copy import copy
 
     app.command()(restore)
+    app.command()(copy)
     app.command("restore-point")(restore_point)
 
 
@@ -37,6 +32,7 @@ def restore(
     table: TablesOption = None,
     schema: SchemasOption = None,
     database: DatabaseOption = None,
+    accept_loss: AcceptLossOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
@@ -45,6 +41,9 @@ def restore(
     With --table or --schema, nothing of today changes: the tables appear in a new schema, and you copy from there.
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
+
+    The backup and the WAL are verified first. If the target cannot be reached, haop says what is missing and changes
+    nothing.
 
     \b
     Exit codes: 0 done, 1 failed, 2 refused (the moment cannot be restored; not confirmed), 3 done, but the status has
@@ -61,18 +60,21 @@ def restore(
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore", guarded=True)
     if partial:
         wish = parse_wish(table or [], schema or [], database, cluster.project.spec.database)
-        restore_tables(cluster, target, wish, dry_run=dry_run)
+        restore_tables(cluster, target, wish, accept_loss=accept_loss, dry_run=dry_run)
     else:
-        _restore_cluster(cluster, target, dry_run=dry_run, yes=yes)
+        _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
 
 
-def _restore_cluster(cluster: "Cluster", target: "Target", *, dry_run: bool, yes: bool) -> None:
+def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:
+    from haop.backup import restore as operation
     from haop.cli.cluster import consent, show_started
-    from haop.cli.console import ERR, OUT
+    from haop.cli.console import ERR, OUT, warn
     from haop.cli.steps import Steps
-    from haop.operations import restore as operation
 
-    plan = operation.plan(cluster, target)
+    plan = operation.plan(cluster, target, Steps(), accept_loss=accept_loss)
+    shown = plan.recovery.remarks
+    for remark in shown:
+        warn(remark, None)
     if dry_run:
         OUT.print(f"plan: {plan}", soft_wrap=True)
         return
@@ -85,39 +87,7 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, dry_run: bool, yes
     except KeyboardInterrupt:
         ERR.print(f"\n{restoring.interrupted}", style="yellow", soft_wrap=True)
         raise
+    print_result(plan.recovery, shown=shown)
     if old := restoring.old_data:
         OUT.print(old, soft_wrap=True)
     show_started(cluster, assessment, as_json=False)  # its exit code is that of the status
-
-
-def parse_time(text: str) -> datetime:
-    """A time as people write it and as haop prints it; without a zone, that of this machine.
-
-    Raises:
-        ValueError: it is none.
-    """
-    rest, _, zone = text.strip().rpartition(" ")
-    if zone in {"UTC", "GMT", "Z"}:
-        return datetime.fromisoformat(f"{rest}+00:00")
-    return datetime.fromisoformat(text.strip()).astimezone()
-
-
-def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest: bool) -> "Target":
-    """The target of these options.
-
-    Raises:
-        Refused: not exactly one was given, or it cannot be read.
-    """
-    from haop.errors import Refused
-    from haop.model.backups import Target
-    from haop.model.lsn import Lsn
-
-    given = [each for each in (time, name, lsn) if each is not None]
-    if len(given) + latest != 1 or "" in given:
-        hint = "one of --to-time, --to-name, --to-lsn and --latest; what is possible: haop backup list"
-        raise Refused("restore to which moment?", hint=hint)
-    try:
-        return Target(parse_time(time) if time else None, Lsn.parse(lsn) if lsn else None, name)
-    except ValueError as error:
-        hint = '--to-time "2026-01-31 12:00:00", or with a zone: 2026-01-31T12:00:00+00:00; --to-lsn 0/3000148'
-        raise Refused(f"cannot read {time or lsn!r}", hint=hint) from error

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 if TYPE_CHECKING:
+    from haop.backup.choice import Target
     from haop.backup.tables import Restored, Wish
-    from haop.model.backups import Target
     from haop.operations.cluster import Cluster
 
 _PART = re.compile(r'"((?:[^"]|"")+)"|([^".\s]+)')
@@ -50,27 +50,31 @@ def parse_wish(tables: Sequence[str], schemas: Sequence[str], database: str | No
     return wish
 
 
-def restore_tables(cluster: "Cluster", target: "Target", wish: "Wish", *, dry_run: bool) -> None:
+def restore_tables(cluster: "Cluster", target: "Target", wish: "Wish", *, accept_loss: bool, dry_run: bool) -> None:
     """Restore them, and say what came, what did not, and what to do next."""
     from haop.backup import tables
-    from haop.cli.console import OUT
+    from haop.backup.recovery import Recovery
+    from haop.cli.console import OUT, warn
     from haop.cli.steps import Steps
-    from haop.model import backups
-    from haop.operations.backup import Store
+    from haop.cli.targets import print_result
 
-    choice = backups.choose(Store.of(cluster).read(), target)
+    tables.destination(cluster, wish)
+    recovery = Recovery.of_running(cluster, target, Steps(), accept_loss=accept_loss)
+    shown = recovery.remarks
+    for remark in shown:
+        warn(remark, None)
     elsewhere = wish.database != cluster.project.spec.database
     if dry_run:
-        if elsewhere:
-            tables.destination(cluster, wish)
+        choice = recovery.choice
         what = f"{wish} of the database {wish.database}" if elsewhere else wish
         OUT.print(f"plan: copy {what} from {choice.summary}, with backup {choice.backup.id}", soft_wrap=True)
         return
-    made = tables.execute(cluster, choice, wish, Steps())
+    made = tables.execute(cluster, recovery, wish, Steps())
     where = [f"  in the database {wish.database}, owned by {made.owner}"] if elsewhere else []
     rows = [f"{table.schema}.{table.name} has {count} rows" for table, count in made.tables]
     for line in (*rows, *where, *_contents(made), *_next_steps(made)):
         OUT.print(line, soft_wrap=True, emoji=False)
+    print_result(recovery, shown=shown)
 
 
 def table_name(text: str) -> tuple[str, str]:

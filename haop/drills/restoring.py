@@ -3,17 +3,19 @@
 import time
 from itertools import chain
 
+from haop.backup import choice
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
+from haop.clock import SYSTEM_CLOCK
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.restoration import Restoration
 from haop.drills.stage import Stage
 from haop.errors import HaopError
-from haop.model import backups
-from haop.model.backups import Choice, Target
 from haop.model.confirming import ARCHIVE
-from haop.operations import backup
-from haop.operations.backup import Store
 from haop.postgres import drilling, replication
 from haop.postgres.connection import connected
+from haop.progress import UNSEEN
 from haop.waiting import wait_until
 
 _ARCHIVE_SECONDS = 60.0
@@ -21,7 +23,7 @@ _ARCHIVE_SECONDS = 60.0
 
 def restore(stage: Stage) -> Restoration:
     """Choose a position, let the clients write for another moment, then restore a copy that ends there."""
-    store, primary = Store.of(stage.cluster), stage.ledger.old_primary
+    primary = stage.ledger.old_primary
     with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as link:
         before = time.monotonic()
         target = replication.restore_point(link, "haop drill")
@@ -33,26 +35,29 @@ def restore(stage: Stage) -> Restoration:
         lag = time.monotonic() - before
     stage.note("the target of the restore", primary, at=before)
     stage.hold(1)  # the clients write what the copy must not have
-    chosen = backups.choose(store.read(), Target(lsn=target))
-    damage, rows = _restored(stage, store, chosen)
+    backup, damage, rows = _restored(stage, Target(lsn=target))
     needed, forbidden = _expected(stage.ledger, before, after)
     return Restoration(
-        backup=chosen.backup.id, expected=len(needed), missing=len(needed - rows), surplus=len(forbidden & rows),
+        backup=backup, expected=len(needed), missing=len(needed - rows), surplus=len(forbidden & rows),
         damage=damage, archive_lag_seconds=lag,
     )  # fmt: skip
 
 
-def _restored(stage: Stage, store: Store, chosen: Choice) -> tuple[str, frozenset[int]]:
-    """What is damaged, and the clients' rows in the copy."""
+def _restored(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
+    """The newest backup, what is damaged, and the clients' rows in the copy."""
+    service = BackupService.of(stage.cluster)
+    newest = choice.route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
-        store.run("verify", chosen.backup.id)
+        recovery = Recovery.of_running(stage.cluster, target, UNSEEN)
         database = stage.cluster.project.spec.database
-        found = backup.audit(store, chosen, database, drilling.ROWS, lambda event: stage.note(event, stage.target))
+        found = recovery.audit(database, drilling.ROWS, lambda event: stage.note(event, stage.target))
     except HaopError as error:
-        return f"backup {chosen.backup.id} cannot be restored: {error.message}", frozenset()
-    store.run("drilled", chosen.backup.id)
+        return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
+    service.run("drilled", recovery.choice.backup.id)
     damage = "" if found.whole else "pg_amcheck found damage in the restored copy"
-    return damage, drilling.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
+    if recovery.warnings:  # an older backup has taken its place
+        damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"
+    return newest, damage, drilling.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
 
 
 def _expected(ledger: Ledger, before: float, after: float) -> tuple[frozenset[int], frozenset[int]]:

@@ -80,6 +80,11 @@ class Sidecar:
         raise NotImplementedError
 
     @property
+    def required_keys(self) -> tuple[str, ...]:
+        """Those of `keys` that `.env` must have, each on one line."""
+        return self.keys
+
+    @property
     def ports(self) -> int:
         """How many it uses on its host, over several: from `port` on."""
         return 1

@@ -10,16 +10,17 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from haop.backup import commands as backup
+from haop.backup.repository import Health
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold
 from haop.errors import HaopError
-from haop.model.backups import Repository
 from haop.model.examined import PlaceSeen
 from haop.model.health import assess, health
 from haop.model.service import ServiceState, State
 from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
-from haop.operations import backup, certificate_ends, disks, pooler, status
+from haop.operations import certificate_ends, disks, pooler, status
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.postgres.answers import Unanswered
@@ -36,7 +37,7 @@ class Closer:
     """What costs more to see. Without an answer there is nothing."""
 
     assessment: Assessment  # all that `haop status` finds
-    backups: Repository | None
+    backups: Health | None
     disks: Mapping[str, PlaceSeen]  # of each node; of one that is down as it was
     certificates: Mapping[str, datetime]  # when that of each server ends
     pools: tuple[Mapping[str, str], ...]  # see `pooler.pools`

@@ -31,13 +31,13 @@ class Cluster:
     engine: Engine
 
     @classmethod
-    def of(cls, project: Project, *, exposed: bool = False) -> "Cluster":
-        """The cluster of a project. With `exposed`, other users may be able to read `.env`.
+    def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> "Cluster":
+        """The cluster of a project. With `exposed`, other users may be able to read `.env`; `secrets` replace it.
 
         Raises:
             BadConfiguration: `.env` is missing or invalid.
         """
-        secrets = project.secrets(exposed=exposed)
+        secrets = secrets or project.secrets(exposed=exposed)
         users = [secrets.replication_user, secrets.rewind_user, secrets.monitor_user, project.spec.owner, "postgres"]
         if duplicates := sorted({user for user in users if users.count(user) > 1}):
             raise BadConfiguration(

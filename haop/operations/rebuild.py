@@ -1,12 +1,16 @@
 """`haop rebuild NODE`: clone the primary again, then delete the old data of the node."""
 
+from haop.backup import choice
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
+from haop.clock import SYSTEM_CLOCK
 from haop.control.audit import audited
 from haop.engines.base import ignored
-from haop.errors import Refused
-from haop.model import backups
-from haop.model.backups import Target
-from haop.operations.backup import Store, explained, recovered
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.operations.cluster import Cluster
+from haop.postgres import replication
+from haop.postgres.connection import connected
 from haop.progress import Progress
 
 
@@ -22,8 +26,8 @@ def plan(cluster: Cluster, node: str, *, from_backup: bool = False) -> str:
     if from_backup:
         if cluster.project.spec.places:
             raise Refused("Patroni copies a running node, not a backup", hint="leave out --from-backup")
-        newest = backups.choose(Store.of(cluster).read(), Target())
-        return f"{plan}; the copy is that of backup {newest.backup.id}, and the primary sends only what is newer"
+        newest = choice.route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
+        return f"{plan}; the copy is that of backup {newest.id}, and the primary sends only what is newer"
     return plan
 
 
@@ -34,18 +38,32 @@ def execute(cluster: Cluster, node: str, progress: Progress, *, from_backup: boo
         cluster: the cluster.
         node: its name.
         progress: reports each step.
-        from_backup: copy the newest backup, not the primary, which then sends only the last seconds.
+        from_backup: copy the newest backup, not the primary, which then sends only the last seconds. If no
+            backup leads to the present, the primary is copied.
 
     Raises:
         HaopError: the clone failed, and the node has its old data again; or it does not stream after the clone.
     """
     with audited(cluster.project, "rebuild", node=node) as outcome:
-        if from_backup:
-            store = Store.of(cluster)
-            newest = backups.choose(store.read(), Target())
-            with progress.step(f"copy backup {newest.backup.id} to {node}") as say, explained():
-                for _ in recovered(store, newest, say, "standby", node=node):
-                    pass
+        remarks = _copy_backup(cluster, node, progress) if from_backup else []
         decision = cluster.engine.rebuild(node).run(progress, ignored)
-        outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
+        outcome.detail = "; ".join(filter(None, (*remarks, decision, cluster.engine.save_discarded_wal())))
     return outcome.detail
+
+
+def _copy_backup(cluster: Cluster, node: str, progress: Progress) -> list[str]:
+    """Put a recovered backup beside the node's data. If that fails, the node clones the primary; returns why."""
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    # The copy ends with the last commit, and the primary must still have the WAL after that.
+    with connected(primary.endpoint, cluster.accounts.admin) as link:
+        link.execute("SET synchronous_commit = local")
+        replication.write_token(link, "rebuild")
+    try:
+        recovery = Recovery.of_running(cluster, Target(), progress)
+        with progress.step(f"copy backup {recovery.choice.backup.id} to {node}") as say:
+            for _ in recovery.run(say, "standby", node=node):
+                pass
+    except HaopError as error:
+        return [f"copied the primary, not a backup ({error.message})"]
+    return recovery.warnings

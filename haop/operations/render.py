@@ -86,6 +86,17 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
     return changes
 
 
+def update(project: Project, name: str, text: str) -> None:
+    """Write one script, and leave the other files for `haop up`.
+
+    Raises:
+        Refused: it was edited by hand.
+    """
+    others = _manifest(project)
+    write(project, {name: text})
+    state_file.replace(project.state / _MANIFEST, json.dumps(others | {name: _digest(text)}))
+
+
 def summary(names: Collection[str]) -> str:
     """The names of files in one line, with the files of each folder only counted.
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from haop.backup import findings as backup_findings
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold, guarding, intent
 from haop.model import outside
@@ -15,7 +16,7 @@ from haop.model.notify import ADDRESSES, EXAMPLES
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.operations import access, backup_findings
+from haop.operations import access
 from haop.operations.cluster import Cluster
 from haop.sidecars.monitoring import Monitoring
 

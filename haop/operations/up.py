@@ -4,13 +4,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
+from haop.backup import folder as repository_folder
+from haop.backup.commands import keep_findings
+from haop.backup.recovery import discard_unplaced
 from haop.control import guard_hold, guarding, intent
 from haop.control.audit import audited
 from haop.errors import HaopError, Refused
 from haop.model.health import lost
 from haop.model.service import Service, State
 from haop.operations import (
-    backup,
     converge,
     exporter,
     full_disk,
@@ -19,7 +21,6 @@ from haop.operations import (
     pooler,
     programs,
     render,
-    repository_folder,
     status,
 )
 from haop.operations.cluster import Cluster
@@ -75,13 +76,13 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
         watch(cluster, progress)
         pooler.prepare(cluster)
         exporter.prepare(cluster)
-        backup.discard_unplaced(cluster, progress)
+        discard_unplaced(cluster, progress)
         assessment = converge.restart(cluster, outdated, progress, consent)
         if not any(finding.code == converge.NEEDED for finding in assessment.findings):
             programs.remember(cluster.project)  # else the next `haop up` reports the changed programs again
         # These leave the health, and with it the exit code, as it is.
         warnings = orphans.findings(() if prune else left)
-        warnings += (*pooler.findings(cluster), *backup.keep_findings(cluster.project.spec))
+        warnings += (*pooler.findings(cluster), *keep_findings(cluster.project.spec))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 

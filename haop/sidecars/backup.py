@@ -39,6 +39,7 @@ class Archive(Sidecar):
     minimum: int = 2
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
+    accept_same_disk: bool = False  # as that of the database
     port: int = 0  # it listens on none
     image: str | None = None  # that of the nodes
 
@@ -59,6 +60,7 @@ class Archive(Sidecar):
             minimum=table.whole("minimum", at_least=1, default=2),
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
+            accept_same_disk=table.flag("accept_same_disk", default=False),
         )
         table.close()
         if not made.repository:

@@ -1,6 +1,7 @@
-"""A second copy of the backups, in a store with the interface of Amazon S3."""
+"""A second copy of the backups, in a store with the interface of Amazon S3, or on a machine with SFTP."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
@@ -13,6 +14,12 @@ from haop.model.table import SpecError, Table
 from haop.sidecars.backup import Archive
 
 _STORE = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*")
+_SFTP = re.compile(
+    r"sftp://(?P<user>[A-Za-z0-9_][A-Za-z0-9._-]*)@(?P<host>[A-Za-z0-9][A-Za-z0-9.-]*)(:(?P<port>\d{1,5}))?"
+    r"(?P<path>(/~)?(/[A-Za-z0-9._-]+)+)"
+)
+_HOST_KEY = re.compile(r"(?:\S+ )?((?:ssh-ed25519|ssh-rsa|ecdsa-sha2-nistp\d+) AAAA[A-Za-z0-9+/]+=*)(?: .*)?")
+_EXPECTED = "s3://BUCKET, s3://BUCKET/PREFIX or sftp://USER@HOST:PORT/FOLDER"
 _URL = re.compile(r"https?://[^\s\"'$]+")
 _REGION = re.compile(r"[a-z0-9-]+")
 _LIMIT = re.compile(r"\d+(\.\d+)?[kMG]")
@@ -27,11 +34,14 @@ class Offsite(Sidecar):
 
     name: ClassVar[str] = "offsite"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
+    serves: ClassVar[bool] = False
     logs_as_node: ClassVar[bool] = True
     keys: ClassVar[tuple[str, ...]] = ("OFFSITE_KEY_ID", "OFFSITE_KEY", "OFFSITE_PASSWORD")
     templates: ClassVar[tuple[str, ...]] = ("offsite.sh",)
 
-    store: str  # bucket and prefix
+    store: str  # bucket and prefix; or a path
+    sftp: str = ""  # user, host and port
+    host_keys: tuple[str, ...] = ()
     endpoint: str = ""  # that of Amazon
     region: str = ""
     limit: str = "0"  # bytes per second, as rclone writes them; 0: none
@@ -43,8 +53,18 @@ class Offsite(Sidecar):
         """The copy, if `haop.toml` has the table."""
         if not given:
             return None
+        if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it
+            raise SpecError(table.key("store"), "has a password; that belongs into .env, as OFFSITE_KEY")
+        store = table.shaped("store", re.compile(f"{_STORE.pattern}|{_SFTP.pattern}"), _EXPECTED) or ""
+        sftp = _SFTP.fullmatch(store)
+        if sftp and not 0 < int(sftp["port"] or 22) < 2**16:
+            raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp['port']}")
+        is_one = isinstance(table.values.get("host_key"), str)
+        pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
         made = cls(
-            store=(table.shaped("store", _STORE, "s3://BUCKET or s3://BUCKET/PREFIX") or "").removeprefix("s3://"),
+            store=sftp["path"].removeprefix("/~/") if sftp else store.removeprefix("s3://"),
+            sftp=f"{sftp['user']} {sftp['host']} {sftp['port'] or 22}" if sftp else "",
+            host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
             endpoint=table.shaped("endpoint", _URL, "the URL of the store") or "",
             region=table.shaped("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.shaped("limit", _LIMIT, "bytes per second, such as 5M") or "0",
@@ -52,8 +72,13 @@ class Offsite(Sidecar):
         )
         table.close()
         if not made.store:
-            raise SpecError(table.key("store"), "missing; expected s3://BUCKET or s3://BUCKET/PREFIX")
+            raise SpecError(table.key("store"), f"missing; expected {_EXPECTED}")
         return made
+
+    @property
+    def required_keys(self) -> tuple[str, ...]:
+        """With SFTP the user is in `haop.toml`, and OFFSITE_KEY may be a private key, which has line breaks."""
+        return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
     def service(self, around: Surroundings) -> Service:
         """The service; keys and password are in files that only it can read."""
@@ -61,12 +86,16 @@ class Offsite(Sidecar):
             raise BadConfiguration(
                 "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
             )
-        secrets = {name: around.secrets[f"OFFSITE_{name.upper()}"] for name in ("key_id", "key", "password")}
+        secrets = {name: around.secrets.get(f"OFFSITE_{name.upper()}", "") for name in ("key_id", "key", "password")}
+        if not secrets["key"]:
+            hint = "add OFFSITE_KEY=... to .env: the user's password, or a private key in double quotes"
+            raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)
+        sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
         return Service(
             name=self.name, image=self.image, script="offsite.sh", port=self.port, listens_on=0, user="root",
             environment={
                 "HAOP_REPOSITORY": archive.repository, "HAOP_SECRETS": "/run/secrets", "HAOP_STORE": self.store,
-                "HAOP_ENDPOINT": self.endpoint, "HAOP_REGION": self.region, "HAOP_LIMIT": self.limit,
+                "HAOP_ENDPOINT": self.endpoint, "HAOP_REGION": self.region, "HAOP_LIMIT": self.limit, **sftp,
                 # What the schedule removes is older.
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },
@@ -74,3 +103,12 @@ class Offsite(Sidecar):
             volume=Volume(target=archive.repository, source=archive.repository), capabilities=_CAPABILITIES,
             stop_signal="SIGTERM",
         )  # fmt: skip
+
+
+def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:
+    """The pinned keys, each as ssh-keyscan prints it, with or without the host's name."""
+    how = f"the host's public keys, as this prints them: ssh-keyscan -p {port} {host}"
+    keys = [_HOST_KEY.fullmatch(text.strip()) for text in texts]
+    if not keys or not all(keys):
+        raise SpecError("offsite.host_key", f"{'expected' if keys else 'missing; expected'} a list of {how}")
+    return tuple(key[1] for key in keys if key)

@@ -1,91 +1,35 @@
-# --- Restores. They read the repository, and no server of the cluster.
+# --- Restores. They read the repository, and neither write to it nor ask a server of the cluster.
 
 fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_command
     segment_size
     case $1 in
-        *.*) if [ -s "$wal/$1" ]; then exec cp "$wal/$1" "$2"; fi ;;
-        *)
-            for file in "$wal/$1" "$wal/$1.partial" "$wal/$1" ${HAOP_ABANDONED:+"$repository"/abandoned/*/"$1"*}; do
-                if [ "$(stat -c %s "$file" 2>/dev/null)" = "$size" ]; then  # else it has no WAL yet
-                    if ! cp "$file" "$2" 2>/dev/null; then continue; fi  # it is whole now, and has lost that part of its name
-                    echo "${1#????????}" >"$HAOP_REACHED"
-                    exit 0
-                fi
-            done ;;
+        *.history)
+            if [ -s "$wal/$1" ]; then exec cp "$wal/$1" "$2"; fi
+            # PostgreSQL gives the new timeline the first number that has no file, and standbys need one for each number.
+            [ "$((0x${1%.*}))" -le "$HAOP_HIGHEST" ] && echo '# of another node' >"$2" ;;
+        # The next timeline begins with a copy of that segment, and the archive may have received only the copy.
+        ????????"${HAOP_FORK#????????}") read_segment "$HAOP_FORK" "$2" ;;
+        *) read_segment "$1" "$2" ;;
     esac
-    exit 1
 }
 
-newest_segment() { numbered | tail -n 1 | cut -d ' ' -f 2 | cut -c 9-24; }
-
-# Whether the recovery has read all WAL until that segment. PostgreSQL takes a damaged record for the end of the WAL.
-has_read() {
-    [ "$(printf '%s\n%s\n' "$1" "$(cat "$private/reached" 2>/dev/null)" | sort | tail -n 1)" != "$1" ] ||
-        [ "$1" = "$(cat "$private/reached" 2>/dev/null)" ]
-}
-
-parents() {  # ID: the backup and all that it needs, the oldest first; its sizes in KiB
-    listing | sort -r | awk -v wanted="$1" '$1 == wanted { print $1, $6; wanted = $2 }' | sort
-}
-
-# To delete much at once can keep the disk longer than to write it.
-shrink_copy() {  # folder
-    find "$1" -type f -size +8192k -exec stat -c '%s %n' {} + | while read -r bytes file; do
-        while [ "$bytes" -gt 0 ]; do
-            bytes=$((bytes > 33554432 ? bytes - 33554432 : 0))
-            truncate -s "$bytes" "$file"
-            sync "$file"
-            sleep 0.1
-        done
-    done
-}
-
-assemble() {  # folder, ID: a data directory as it was when the backup was taken
-    needed=$(parents "$2")
-    if [ -z "$needed" ]; then refuse "there is no backup $2"; fi
-    kib=$(echo "$needed" | awk '{ sum += $2 } END { print sum }')
-    room=$(df -Pk "$(dirname "$1")" | awk 'NR == 2 { print $4 }')
-    if [ "$kib" -gt "$room" ]; then
-        refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB: free some space"
-    fi
-    rm -rf "$1"
-    set -- "$1"
-    for id in $(echo "$needed" | cut -d ' ' -f 1); do set -- "$@" "$backups/$id"; done
-    if [ "$#" -eq 2 ]; then
-        writing "$1" cp -a "$2" "$1"
-    else
-        made=$1
-        shift
-        writing "$made" "${bin}pg_combinebackup" --no-sync --output "$made" "$@"
-        set -- "$made"
-    fi
-    # Programs that copy a repository may leave out empty folders, and modes.
-    chmod 0700 "$1"
-    for part in commit_ts dynshmem logical/mappings logical/snapshots notify replslot serial snapshots stat stat_tmp \
-        subtrans tblspc twophase wal/archive_status; do mkdir -p "$1/pg_$part"; done
-}
-
-# Makes the data directory HAOP_PLACE of a backup, and recovers it along a timeline, to the target that settings of
-# PostgreSQL describe. The server that does so answers nobody: it has no network, no jobs, and no subscriptions. Then:
+# Makes the data directory HAOP_PLACE of a backup, and recovers it along a timeline until the record at an LSN. The
+# server that does so answers nobody: it has no network, no jobs, and no subscriptions. Then, by its purpose:
 #
-#   ... --                                  the data directory stays, as that of a stopped primary
-#   ... -- standby                          the data directory stays, as that of a stopped standby
-#   ... -- table DATABASE SCHEMA TABLE NEW  prints that table, for a schema NEW, and deletes the data directory
-#   ... -- audit DATABASE QUERY             checks all indexes, prints the rows, and deletes the data directory
-recover() {
-    mkdir -p "${HAOP_PLACE%/*}"
-    folder=$HAOP_PLACE id=$1 line=recovery_target_timeline=$2
-    segment_size
-    if [ "$2" != "$(newest_timeline)" ]; then export HAOP_ABANDONED=yes; fi  # a restore has left it
-    shift 2
-    target=
-    while [ "$1" != -- ]; do
-        target="$target -c $1"
-        shift
-    done
-    shift
-    purpose=${1:-}
-    if [ "$purpose" = audit ]; then yield_processors; gentle=yes; fi
+#   primary NOTE            the data directory stays, as that of a stopped primary, with that note in its history file.
+#                           Prints what `examine` finds
+#   separate NOTE           the same, with its subscriptions disabled: they would take the changes away from the original
+#   standby                 the data directory stays, as that of a stopped standby
+#   table ...               see table.sh; the data directory is deleted
+#   audit DATABASE QUERY    checks all indexes, prints the rows, and deletes the data directory
+#
+# If a backup differs from its manifest, it prints the line "damaged ID" to its errors.
+recover() {  # ID, timeline, LSN, the segment in which the timeline ends or "-", the highest number of a timeline, purpose
+    folder=$HAOP_PLACE id=$1 line=$2 stop=$3
+    export HAOP_FORK="$4" HAOP_HIGHEST="$5"
+    shift 5
+    purpose=$1 stays=''
+    mkdir -p "${folder%/*}"
     private=$(mktemp -d /tmp/haop.XXXXXX)
     server='' watcher=''
     trap 'exit 143' INT TERM PIPE
@@ -93,7 +37,7 @@ recover() {
     if type flock >/dev/null 2>&1; then
         exec 5>"${folder%/*}/restore.lock"
         if ! flock -n 5; then
-            purpose='' folder=  # nothing of the other one is to be deleted
+            folder=  # nothing of the other one is to be deleted
             refuse 'another restore is running'
         fi
     fi
@@ -104,80 +48,184 @@ recover() {
     fi
     exec 7<"$backups"  # see prune
     if type flock >/dev/null 2>&1; then flock -s 7; fi
+    require_unpacker
     end_leftover
-    progress "copy backup $id"
-    assemble "$folder" "$id"
-    sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
-        "$folder/postgresql.auto.conf" >"$private/conf"
-    cat "$private/conf" >"$folder/postgresql.auto.conf"
-    rm -f "$folder/standby.signal"
-    if [ "$purpose" = standby ]; then touch "$folder/standby.signal"; else touch "$folder/recovery.signal"; fi
+    assemble
     progress 'replay WAL'
-    newest=$(newest_segment)
-    # shellcheck disable=SC2086 # settings without spaces
-    if ! open -c "$line" $target; then
-        refuse "the recovery failed: $(sed -n 's/.*FATAL: *//p' "$private/log" | tail -n 1)"
+    replay
+    if [ "$purpose" = standby ]; then
+        mv "$folder/recovery.signal" "$folder/standby.signal"
+    else
+        progress 'the copy accepts connections'
+        "$@"
+        kill -INT "$server"
+        wait "$server"
+        server=
     fi
-    # Of a standby, is_open has seen that. It goes on to fetch segments, so that another look may find an older one, or none.
-    if [ -z "$target" ] && [ "$purpose" != standby ] && ! has_read "$newest"; then
-        refuse "WAL is damaged after segment $(cat "$private/reached"): restore to a time before that"
-    fi
-    if [ "$purpose" != standby ]; then progress 'the copy accepts connections'; fi
     case $purpose in
-        standby) purpose='' ;;
-        '') set_password ;;
-        *) "$@" ;;
-    esac
-    kill -INT "$server"
-    wait "$server"
-    server=
-    case $purpose in
-        audit) shrink_copy "$folder" ;;
-        '')
-            rm -f "$folder/backup_label.old" "$folder/tablespace_map.old"
-            durable "$folder"
-            echo "backup $id$target" | sed 's/ -c /, /g' >"$folder/restored"  # node.sh looks for it
-            flush "$folder" ;;
+        primary | separate | standby) finish "${2:-}" ;;
+        *) if [ "$gentle" ]; then shrink_copy; fi ;;
     esac
 }
 
-# Restores the newest backup beside the repository, by a server that nobody can reach, and deletes it: else nobody would know
-# that it can be restored.
-try() {
-    segment_size
-    id=$(newest_restorable)
-    if [ "${1:-}" ] && ! is_time_to_try; then return; fi
-    if [ -z "$id" ]; then refuse 'no backup can be restored to the present'; fi
-    # Replay adds at most what the WAL has. And the archive must not run out of space.
-    read -r needed free <<SPACE
-$({ parents "$id" | awk '{ sum += $2 } END { print sum }'; find "$wal" -type f -newer "$backups/$id.info" | wc -l; df -Pk "$repository"; } |
-        awk -v size="$size" 'NR < 3 { sum += NR == 1 ? $1 : $1 * size / 1024 } NR == 4 { print int(sum + $2 / 20), $4 }')
-SPACE
-    status=1 answer=''
-    if [ "$needed" -gt "$free" ]; then
-        say ERROR "it needs $((needed / 1024)) MiB, and the disk has $((free / 1024)) MiB" 2>/dev/null >"$repository/tried.log"
-    elif verify "$id" >"$repository/tried.log" 2>&1; then
-        status=0
-        answer=$(HAOP_PLACE=$repository/trial/data HAOP_UNWATCHED=yes \
-            sh "$0" recover "$id" "$(newest_timeline)" -- audit postgres 'SELECT 1' 2>"$repository/tried.log") || status=$?
-        rm -rf "$repository/trial"
+parents() {  # ID: the backup and all that it needs, the oldest first; its sizes in KiB
+    listing | sort -r | awk -v wanted="$1" '$1 == wanted { print $1, $6; wanted = $2 }' | sort
+}
+
+space_for() {  # ID: the KiB that its restore needs. Without hard links, the parts of a chain are there beside the result
+    parents "$1" | awk -v major="$major" '{ sum += $2 } END { printf "%.0f", (NR > 1 && major < 18 ? 2 : 1) * sum }'
+}
+
+assemble() {  # a data directory as it was when the backup was taken
+    needed=$(parents "$id" | cut -d ' ' -f 1)
+    if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
+    rm -rf "$folder" "$folder.parts"
+    kib=$(space_for "$id") room=$(df -Pk "${folder%/*}" | awk 'NR == 2 { print $4 }')
+    if [ "$kib" -gt "$room" ]; then
+        refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB: free some space"
     fi
-    if [ "$status" -eq 0 ] && [ "${answer%%[!a-z]*}" = whole ]; then
-        echo "$id" >"$repository/tried"
-        rm -f "$repository/untried"
-        say LOG "restored backup $id for a test"
+    if [ "$purpose" = audit ]; then  # it is never urgent; a small one is over before commits notice it
+        yield_processors
+        if [ "$kib" -gt 262144 ]; then gentle=yes; fi
+    fi
+    set --
+    for part in $needed; do
+        progress "unpack and verify backup $part"
+        extract "$part" "$folder.parts/$part"
+        set -- "$@" "$folder.parts/$part"
+    done
+    if [ "$#" -eq 1 ]; then
+        mv "$1" "$folder"
+    else
+        if [ "$major" -ge 18 ]; then set -- --link "$@"; fi
+        "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
+        paced || refuse "pg_combinebackup failed: $(reason "$(cat "$private/log")")"
+    fi
+    rm -rf "$folder.parts" "$folder/backup_manifest"
+    # Programs that copy a repository may leave out empty folders, and modes.
+    chmod 0700 "$folder"
+    for part in commit_ts dynshmem logical/mappings logical/snapshots notify replslot serial snapshots stat stat_tmp \
+        subtrans tblspc twophase wal/archive_status; do mkdir -p "$folder/pg_$part"; done
+}
+
+extract() {  # ID, where to
+    mkdir -p "$2"
+    if archive=$(stored "$backups/$1/base.tar"); then
+        if ! is_intact "$backups/$1"; then
+            echo "damaged $1" >&2
+            refuse "backup $1 is damaged: its archive or its manifest differs from the checksums"
+        fi
+        cp "$backups/$1/backup_manifest" "$2/"
+        { unpack "$archive" || : >"$private/unsound"; } 2>"$private/log" | tar -xf - -C "$2" 2>>"$private/log" &
+    else
+        cp -R "$backups/$1/." "$2" 2>"$private/log" &
+    fi
+    if paced && [ ! -e "$private/unsound" ] && "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$2" 2>"$private/log"; then
         return
     fi
-    why=$(sed -nE 's/.*(ERROR|FATAL|error): *(haop: )?//p' "$repository/tried.log" | tail -n 1)
-    printf 'backup %s: %s\n' "$id" "${why:-see $repository/tried.log}" >"$repository/untried"
-    say ERROR "the test of $(cat "$repository/untried")"
-    return 1
+    if ! head -c 1048576 /dev/zero 2>/dev/null >"$2/room"; then refuse "the disk of $folder is full: free some space"; fi
+    echo "damaged $1" >&2
+    refuse "backup $1 is damaged: $(reason "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
 }
 
-is_time_to_try() {  # in the night, when the schedule has just taken a backup
-    [ "$id" ] && [ "$HAOP_TRY" != 0 ] && [ "$(find "$repository/output" -mmin -60 2>/dev/null)" ] &&
-        [ -z "$(find "$repository/tried" -mmin "-$((HAOP_TRY / 60))" 2>/dev/null)" ] &&
-        [ -z "$(find "$repository/untried" -mmin -600 2>/dev/null)" ]
+# What nobody waits for leaves processors and disk to the cluster.
+yield_processors() {
+    renice -n 19 -p "$$" >/dev/null 2>&1 || true
+    ionice -c 3 -p "$$" >/dev/null 2>&1 || true
+}
+
+# Waits for the program that was just started to write the copy. If gentle, it runs in short slices: at full speed, each commit
+# of the cluster would wait for it, if both are on one disk. The program has the locks of this script, also when that was killed.
+paced() {
+    worker=$!
+    {
+        trap '' INT TERM
+        while is_running; do
+            sleep 0.5
+            # What is written now is not waited for at the end.
+            case $purpose in primary | separate | standby) flush "${folder%/*}" ;; esac
+        done
+        kill -KILL "$worker"  # it may be stopped
+    } >/dev/null 2>&1 5>&- 7<&- &
+    heir=$!
+    while [ "$gentle" ] && sleep 0.003 && kill -STOP "$worker" 2>/dev/null; do
+        flush "${folder%/*}"
+        sleep 0.1
+        kill -CONT "$worker" || true
+    done
+    status=0
+    wait "$worker" || status=$?
+    worker=
+    kill -KILL "$heir" 2>/dev/null || true
+    wait "$heir" 2>/dev/null || true
+    return "$status"
+}
+
+# To delete much at once can keep the disk longer than to write it.
+shrink_copy() {
+    find "$folder" -type f -size +8192k -exec stat -c '%s %n' {} + | while read -r bytes file; do
+        while [ "$bytes" -gt 0 ]; do
+            bytes=$((bytes > 33554432 ? bytes - 33554432 : 0))
+            truncate -s "$bytes" "$file"
+            sync "$file"
+            sleep 0.1
+        done
+    done
+}
+
+# The server reads no configuration file: today's settings may not fit the data, and those of then may name files that are
+# gone. What recovery needs is in the control file. It writes without fsync: `finish` flushes what is to stay.
+replay() {
+    sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
+        "$folder/postgresql.auto.conf" >"$private/auto.conf"
+    rm -f "$folder/standby.signal" "$folder/postgresql.auto.conf"
+    touch "$folder/recovery.signal"
+    echo 'local all all trust' >"$private/hba"  # only the server's user can enter this folder
+    if [ "$purpose" = standby ]; then afterwards=shutdown; else afterwards=promote; fi
+    "${bin}pg_controldata" "$folder" | awk -F ': *' '
+        /^(max_locks_per_xact|track_commit_timestamp) setting/ { sub(/xact/, "transaction", $1); sub(/ setting/, "", $1); print $1 " = " $2 }
+        /^max_prepared_xacts/ { print "max_prepared_transactions = " $2 + 1000 }  # it may have been raised since' >"$private/conf"
+    if [ "$(uname)" = Linux ]; then echo 'recovery_init_sync_method = syncfs' >>"$private/conf"; fi
+    # shellcheck disable=SC2016 # the shell of restore_command expands it
+    HAOP_SCRIPT=$0 "${bin}postgres" -D "$folder" -c "config_file=$private/conf" -c "hba_file=$private/hba" -c ident_file=/dev/null \
+        -c listen_addresses= -c "unix_socket_directories=$private" -c hot_standby=off -c fsync=off \
+        -c 'restore_command=sh "$HAOP_SCRIPT" fetch "%f" "%p"' -c "recovery_target_timeline=$line" \
+        -c "recovery_target_lsn=$stop" -c "recovery_target_action=$afterwards" \
+        -c max_worker_processes=0 -c max_logical_replication_workers=0 -c autovacuum=off >"$private/log" 2>&1 5>&- 7<&- &
+    server=$!
+    until "${bin}pg_isready" -q -h "$private"; do
+        if ! kill -0 "$server" 2>/dev/null; then
+            status=0
+            wait "$server" || status=$?
+            server=
+            if [ "$purpose" = standby ] && [ "$status" -eq 0 ]; then return; fi
+            refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)"
+        fi
+        sleep 0.05
+    done
+}
+
+finish() {  # the note for the history file
+    rm -f "$folder/backup_label.old" "$folder/tablespace_map.old"
+    if [ "$purpose" = separate ]; then sed -i '/^archive_/d' "$private/auto.conf"; fi
+    cat "$private/auto.conf" >"$folder/postgresql.auto.conf"
+    if [ "$1" ]; then
+        for other in $(seq 2 "$HAOP_HIGHEST"); do
+            name=$(printf '%08X.history' "$other")
+            if [ ! -f "$folder/pg_wal/$name" ]; then (fetch "$name" "$folder/pg_wal/$name"); fi
+        done
+        file=$(find "$folder/pg_wal" -name '????????.history' | sort | tail -n 1)
+        # It takes the place of PostgreSQL's reason for the new timeline.
+        awk -F '\t' -v note="haop restore at=$(now) $1" '
+            NF { if (last) print last; last = $0; entry = $1 "\t" $2 } END { print entry "\t" note }' "$file" >"$private/history"
+        cat "$private/history" >"$file"
+    fi
+    # To flush the file system would not tell whether all could be written, but makes this quick.
+    flush "$folder"
+    "${bin}initdb" --sync-only --pgdata "$folder" >/dev/null
+    echo "backup $id" >"$folder/restored"  # node.sh looks for it
+    flush "$folder"
+    stays=yes
 }
 
 end_leftover() {  # the server of a restore that was killed
@@ -188,7 +236,6 @@ end_leftover() {  # the server of a restore that was killed
 progress() { echo "haop: $1" >&2; }
 
 discard() {
-    status=$?
     trap '' INT TERM PIPE
     # shellcheck disable=SC2086 # none, or one
     kill "$ticker" $watcher 2>/dev/null || true
@@ -202,36 +249,7 @@ discard() {
         wait "$server" || true
     fi
     rm -rf "$private"
-    if [ "$folder" ] && { [ "$purpose" ] || [ "$status" -ne 0 ]; }; then rm -rf "$folder"; fi
-}
-
-open() {  # options of the server
-    echo 'local all all trust' >"$private/hba"  # only the server's user can enter this folder
-    case $purpose in '' | standby) ;; *) set -- "$@" -c fsync=off ;; esac  # what is deleted need not last
-    # shellcheck disable=SC2016 # the shell of restore_command expands it
-    HAOP_REACHED=$private/reached HAOP_SCRIPT=$0 "${bin}postgres" -D "$folder" -c "config_file=${0%/*}/postgresql.conf" \
-        -c "hba_file=$private/hba" -c listen_addresses= -c "unix_socket_directories=$private" -c hot_standby=off \
-        -c 'restore_command=sh "$HAOP_SCRIPT" fetch "%f" "%p"' -c recovery_target_action=promote "$@" \
-        -c archive_mode=off -c logging_collector=off -c max_worker_processes=0 -c max_logical_replication_workers=0 \
-        -c shared_buffers=128MB -c log_min_messages=warning >"$private/log" 2>&1 5>&- 7<&- &
-    server=$!
-    until is_open; do
-        if ! kill -0 "$server" 2>/dev/null; then
-            wait "$server" || true
-            server=
-            return 1
-        fi
-        sleep 0.1
-    done
-}
-
-# A standby reads the archive again and again, and answers nobody. It is ready when it has the newest segment.
-is_open() {
-    if [ "$purpose" != standby ]; then
-        "${bin}pg_isready" -q -h "$private"
-    else
-        has_read "$(newest_segment)" && sleep 1 && has_read "$(newest_segment)"
-    fi
+    if [ "$folder" ] && [ -z "$stays" ]; then rm -rf "$folder" "$folder.parts"; fi
 }
 
 own() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U postgres "$@"; }  # session in the copy
@@ -239,12 +257,36 @@ own() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" 
 as_owner() { own -U "$owner" "$@"; }
 
 # The superuser may have had another password then. haop logs in with it, and gives the other roles theirs.
-set_password() {
+primary() {
+    examine
     own -d postgres >/dev/null <<'SQL'
 SET log_min_error_statement = panic; SET log_statement = none; SET log_min_duration_statement = -1;
+SET default_transaction_read_only = off;
 \set password `cat "$HAOP_PASSWORD_FILE"`
 ALTER ROLE postgres PASSWORD :'password';
 SQL
+}
+
+separate() {
+    primary
+    own -d postgres -c 'SET default_transaction_read_only = off' \
+        -c "WITH changed AS (UPDATE pg_subscription SET subenabled = false, subslotname = NULL RETURNING subname)
+            SELECT 'disabled x' || encode(textsend(subname::text), 'hex') FROM changed"
+}
+
+# Names are printed as an x and their bytes in hexadecimal: any text can be one.
+#
+#   unopened NAME           a database that cannot be opened: it was being dropped, or its files are missing
+#   prepared NAME DATABASE  a prepared transaction that is still open
+examine() {
+    own -d postgres -F ' ' <<'SQL' >"$private/databases"
+SELECT 'x' || encode(textsend(datname::text), 'hex'), regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
+    FROM pg_database WHERE datallowconn OR datconnlimit = -2
+SQL
+    while read -r name address; do
+        if ! own -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
+    done <"$private/databases"
+    own -d postgres -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
 }
 
 audit() {

@@ -1,14 +1,18 @@
 """Clusters with an archive, and what a restored copy of them has."""
 
+import re
+import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 
-from haop.model import backups
-from haop.model.backups import Choice, Target
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
 from haop.model.confirming import ARCHIVE
-from haop.operations import backup
-from haop.operations.backup import Store
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
@@ -41,9 +45,40 @@ def with_repository(cluster: Cluster, repository: Path, more: str = "times = []"
     return Cluster.of(load(cluster.project.root))
 
 
+@contextmanager
+def ended_afterwards(root: Path) -> Iterator[Cluster]:
+    """The cluster of a project that a test has made by other means."""
+    cluster = Cluster.of(load(root))
+    try:
+        yield cluster
+    except BaseException:
+        support.print_logs(cluster)
+        raise
+    finally:
+        support.end(cluster)
+
+
+def second_project(cluster: Cluster, repository: Path | None = None):
+    """As on another machine: the same `haop.toml` and `.env`, but for name and ports; perhaps another repository."""
+    spec, root = cluster.project.spec, cluster.project.root.with_name("second")
+    root.mkdir()
+    shutil.copy2(cluster.project.root / ".env", root)
+    text, first = (cluster.project.root / "haop.toml").read_text(), support.free_ports(len(spec.nodes))
+    for number, node in enumerate(spec.nodes):
+        text = text.replace(f"port = {node.port}\n", f"port = {first + number}\n")
+    text = text.replace(f'name = "{spec.name}"', f'name = "{spec.name}-b"', 1)
+    if repository:
+        repository.mkdir()
+        text = text.replace(spec.sidecars["backup"].repository, str(repository))
+    env = root / ".env"
+    env.write_text(re.sub(r"(?m)^CLUSTER_ID=.", "CLUSTER_ID=b0", env.read_text()))  # of the containers on this machine
+    (root / "haop.toml").write_text(text)
+    return ended_afterwards(root)
+
+
 def repository(cluster: Cluster) -> Path:
     """Its folder on this machine."""
-    return Path(Store.of(cluster, running=False).archive.repository)
+    return Path(BackupService.of(cluster, running=False).archive.repository)
 
 
 def write(cluster: Cluster, first: int, last: int) -> None:
@@ -78,11 +113,54 @@ def take(cluster: Cluster, *, full: bool = False) -> str:
 
 def restored(cluster: Cluster, target: Target) -> set[int]:
     """The rows of a copy that was recovered to that target."""
-    return rows_of(cluster, backups.choose(Store.of(cluster).read(), target))
+    return rows_of(Recovery.of_running(cluster, target, Quiet()))
 
 
-def rows_of(cluster: Cluster, choice: Choice) -> set[int]:
+def rows_of(recovery: Recovery) -> set[int]:
     """The rows of a copy; its indexes have to be sound."""
-    found = backup.audit(Store.of(cluster), choice, "shop", "SELECT id FROM public.ledger", lambda _: None)
+    found = recovery.audit("shop", "SELECT id FROM public.ledger", lambda _: None)
     assert found.whole
     return {*map(int, found.lines)}
+
+
+def rows(cluster: Cluster) -> set[int]:
+    """Those of the live cluster."""
+    return {row for (row,) in support.sql(cluster, support.primary_of(cluster), "TABLE public.ledger", database="shop")}
+
+
+def switch(cluster: Cluster) -> str:
+    """Complete the primary's segment; its name."""
+    name = "SELECT pg_walfile_name(pg_switch_wal() - 1)"
+    return support.sql(cluster, support.primary_of(cluster), name)[0][0]
+
+
+def moment() -> datetime:
+    """A time that is after every commit so far, and before every later one."""
+    now = datetime.now(UTC)
+    wait_until(lambda: datetime.now(UTC) > now, deadline=1, pause=0.001, waiting_for="the next microsecond")
+    return now
+
+
+def compressed(cluster: Cluster, segment: str) -> Path:
+    """The file of a complete segment, once the service has compressed it."""
+    wal = repository(cluster) / "wal"
+    wait_until(
+        lambda: not (wal / segment).exists() and any(wal.glob(f"{segment}.[zg]*")),
+        deadline=60, waiting_for=f"{segment} to be compressed",
+    )  # fmt: skip
+    return next(wal.glob(f"{segment}.[zg]*"))
+
+
+def content(path: Path) -> bytes:
+    """Of a file of the repository, by the program that any user has for it."""
+    program = {".zst": ("zstd", "-dc"), ".gz": ("gzip", "-dc")}.get(path.suffix, ("cat",))
+    return subprocess.run((*program, path), capture_output=True, check=True).stdout
+
+
+def flip(path: Path, at: int) -> None:
+    """Another byte, as a disk that forgets."""
+    with path.open("r+b") as file:
+        file.seek(at)
+        byte = file.read(1)
+        file.seek(at)
+        file.write(bytes([byte[0] ^ 0xFF]))

@@ -6,18 +6,28 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.service import BackupService
 from haop.errors import HaopError, Refused
-from haop.model import backups
-from haop.model.backups import Target
 from haop.model.service import State
-from haop.operations import backup, status
-from haop.operations.backup import Store
+from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, repository, restored, take, with_repository, write
+from tests.backup.support import (
+    archived,
+    await_archived,
+    content,
+    repository,
+    restored,
+    rows,
+    take,
+    with_repository,
+    write,
+)
 from tests.support import Quiet
 
 FILL = "SELECT pg_logical_emit_message(true, 'test', repeat('x', 2000000)), pg_switch_wal()"
@@ -42,14 +52,6 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
 def log(cluster: Cluster) -> str:
     """What the archive has said."""
     return "\n".join(line.message for line in cluster.runtime.logs(["backup"]))
-
-
-def rows(cluster: Cluster) -> set[int]:
-    """Those of the live cluster."""
-    return {
-        int(str(row[0]))
-        for row in support.sql(cluster, support.primary_of(cluster), "SELECT id FROM ledger", database="shop")
-    }
 
 
 @pytest.mark.parametrize("segments", [0, 3])
@@ -94,7 +96,7 @@ def test_a_timeline_that_was_left_at_the_end_of_a_segment(shop: Cluster) -> None
 
 def test_what_the_primary_no_longer_has_is_a_gap_and_said(shop: Cluster) -> None:
     primary = support.primary_of(shop)
-    before = Store.of(shop).read().ranges[-1]
+    before = BackupService.of(shop).read().ranges[-1]
     shop.runtime.stop("backup")
     for node in (primary, support.standby_of(shop)):
         dropped = (
@@ -113,9 +115,11 @@ def test_what_the_primary_no_longer_has_is_a_gap_and_said(shop: Cluster) -> None
     shop.runtime.start(shop.services()["backup"])
     await_archived(shop)
     assert re.search(r"the primary no longer has the WAL from \S+ to \S+", log(shop))
-    assert [each.stretch.last for each in Store.of(shop).read().ranges] == [before.stretch.last]
+    assert [each.backups for each in BackupService.of(shop).read().ranges] == [before.backups]
+    with pytest.raises(Refused, match=r"cannot restore the latest state: WAL segment \w+ is (missing|damaged)"):
+        restored(shop, Target())
     take(shop)
-    assert len(Store.of(shop).read().ranges) == 2
+    assert len(BackupService.of(shop).read().ranges) == 2
     assert restored(shop, Target()) == rows(shop)
 
 
@@ -139,7 +143,7 @@ def test_what_a_primary_has_lost_of_its_wal_is_kept(shop: Cluster) -> None:
     (kept,) = wait_until(
         lambda: {*repository(shop).glob("abandoned/*")} - before, deadline=60, waiting_for="the lost WAL to be kept"
     )
-    assert any((400).to_bytes(4, "little") in file.read_bytes() for file in kept.iterdir())
+    assert any((400).to_bytes(4, "little") in content(file) for file in kept.iterdir())
     take(shop, full=True)
     assert restored(shop, Target()) == rows(shop)
     assert 400 not in rows(shop)
@@ -201,7 +205,7 @@ def test_backups_are_taken_by_themselves_and_the_slots_of_standbys_move(runtime:
     with archived(runtime, more="") as cluster:
         write(cluster, 1, 5)
         found = wait_until(
-            lambda: Store.of(cluster).read().ranges, deadline=120, pause=0.5, waiting_for="the first backup"
+            lambda: BackupService.of(cluster).read().ranges, deadline=120, pause=0.5, waiting_for="the first backup"
         )
         assert found[-1].backups
         tried = repository(cluster) / "tried"
@@ -218,7 +222,7 @@ def test_backups_are_taken_by_themselves_and_the_slots_of_standbys_move(runtime:
         )  # fmt: skip
         codes = {finding.code for finding in status.observe(cluster).findings}
         assert not codes & {"backup-failed", "backup-behind", "backup-unknown", "backup-untested"}
-        assert backups.choose(Store.of(cluster).read(), Target()).backup.usable
+        assert BackupService.of(cluster).read().health.restorable
 
 
 def test_changed_settings_of_the_archive_are_applied(runtime: str) -> None:

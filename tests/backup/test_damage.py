@@ -1,107 +1,258 @@
-"""Whatever is damaged in a repository, a drill finds it, and `haop backup verify` what it has read."""
+"""Whatever is damaged in a repository, a restore avoids it or says what is missing; `verify` finds it."""
 
+import os
 import re
 import shutil
-from collections.abc import Callable, Iterator
-from pathlib import Path
+import subprocess
+import tarfile
+from contextlib import contextmanager
 
 import pytest
 
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
-from haop.errors import HaopError
-from haop.model.backups import Target
-from haop.operations.backup import Store
+from haop.errors import HaopError, Refused
+from haop.model.lsn import Lsn
 from haop.operations.cluster import Cluster
 from tests import support
-from tests.backup.support import archived, await_archived, repository, restored, take, write
-from tests.conftest import Haop
+from tests.backup.support import (
+    archived,
+    await_archived,
+    compressed,
+    content,
+    ended_afterwards,
+    flip,
+    moment,
+    position,
+    repository,
+    restored,
+    rows,
+    rows_of,
+    switch,
+    take,
+    write,
+)
+from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
 
 
 @pytest.fixture(scope="module")
-def shared(runtime: str) -> Iterator[Cluster]:
+def shared(runtime):
     with archived(runtime) as cluster:
         write(cluster, 1, 2000)
+        take(cluster)
         yield cluster
 
 
-def flip(path: Path, at: int) -> None:
-    """Another byte, as a disk that forgets."""
-    with path.open("r+b") as file:
-        file.seek(at)
-        byte = file.read(1)
-        file.seek(at)
-        file.write(bytes([byte[0] ^ 0xFF]))
+def add_row(cluster):
+    row = max(rows(cluster)) + 1
+    write(cluster, row, row)
+    return row
 
 
-def a_table(home: Path) -> None:
-    biggest = max(home.glob("base/*/[1-9]*"), key=lambda path: path.stat().st_size)
-    flip(biggest, biggest.stat().st_size // 2)
+def run(haop, cluster, *arguments):
+    return haop("-C", str(cluster.project.root), *arguments)
 
 
-def the_manifest(home: Path) -> None:
-    manifest = home / "backup_manifest"
-    manifest.write_bytes(manifest.read_bytes()[:5000])
+@contextmanager
+def repaired(path):
+    """Afterwards the file is as before."""
+    before, owner = path.read_bytes(), path.stat()
+    try:
+        yield path
+    finally:
+        with path.open("r+b" if path.exists() else "wb") as file:
+            file.write(before)
+        os.chown(path, owner.st_uid, owner.st_gid)
 
 
-def a_file(home: Path) -> None:
-    (home / "global/pg_control").unlink()
+def pack(path, data):
+    program = {".zst": "zstd", ".gz": "gzip"}[path.suffix]
+    path.write_bytes(subprocess.run((program, "-c"), input=data, capture_output=True, check=True).stdout)
 
 
-def a_segment(home: Path) -> None:
-    """The first that the backup needs."""
-    first = re.findall(r'"Start-LSN": "(\S+)"', (home / "backup_manifest").read_text())[-1]
-    high, low = (int(part, 16) for part in first.split("/"))
-    (name,) = home.parents[1].glob(f"wal/????????{high:08X}{low // 2**24:08X}*")
-    flip(name, low % 2**24 + 25)  # in its data: what follows may be padding
+def a_byte(archive):
+    flip(archive, archive.stat().st_size // 2)
 
 
-def test_the_latest_state_is_not_that_before_a_damaged_record(shared: Cluster) -> None:
-    take(shared, full=True)
-    write(shared, 20000, 20001)
-    support.sql(shared, support.primary_of(shared), "SELECT pg_switch_wal()")
-    write(shared, 20002, 20003)
-    await_archived(shared)
-    row = (20001).to_bytes(4, "little")
-    segment = next(
-        path for path in sorted(repository(shared).glob("wal/" + "?" * 24), reverse=True) if row in path.read_bytes()
-    )
-    content = segment.read_bytes()
-    flip(segment, content.rindex(row))
-    with pytest.raises(HaopError, match="WAL is damaged after segment"):
-        restored(shared, Target())
-    segment.write_bytes(content)
-    assert restored(shared, Target()) >= {20000, 20003}
+def its_second_half(archive):
+    os.truncate(archive, archive.stat().st_size // 2)
 
 
-def test_a_sound_backup_passes(shared: Cluster) -> None:
+def a_table_in_a_sound_archive(archive):
+    """Only the manifest shows it."""
+    plain = archive.parents[3] / "plain.tar"
+    plain.write_bytes(content(archive))
+    with tarfile.open(plain) as members:
+        biggest = max((each for each in members if each.name.startswith("base/")), key=lambda each: each.size)
+    flip(plain, biggest.offset_data + biggest.size // 2)
+    pack(archive, plain.read_bytes())
+    sums = subprocess.check_output(("cksum", archive.name, "backup_manifest"), cwd=archive.parent)
+    archive.with_name("checksums").write_bytes(sums)
+
+
+@pytest.mark.parametrize("damage", [a_byte, its_second_half, a_table_in_a_sound_archive])
+def test_an_older_backup_takes_the_place_of_a_damaged_parent(shared, damage):
+    parent = take(shared, full=True)
+    add_row(shared)
+    child = take(shared)
+    home = repository(shared) / "backups"
+    damage(next((home / parent).glob("base.tar.*")))
+    recovery = Recovery.of_running(shared, Target(), Quiet())
+    assert recovery.choice.backup.id == child
+    assert rows_of(recovery) == rows(shared)
+    assert recovery.choice.backup.id < parent
+    assert [warning.partition(":")[0] for warning in recovery.remarks] == [f"backup {parent} is damaged"]
+    for name in (parent, child):
+        shutil.rmtree(home / name)
+
+
+@pytest.mark.parametrize("name", ["base.tar.*", "backup_manifest"])
+def test_verify_finds_a_damaged_backup_and_the_next_one_does_not_build_on_it(shared, haop, name):
     taken = take(shared, full=True)
-    Store.of(shared).run("try")
+    home = repository(shared) / "backups" / taken
+    a_byte(next(home.glob(name)))
+    done = run(haop, shared, "backup", "verify")
+    assert (done.code, re.findall(r"(?m)^backup (\w+):", done.err)) == (3, [taken]), done
+    following = take(shared)
+    assert next(each.parent for each in BackupService.of(shared).read().backups if each.id == following) != taken
+    shutil.rmtree(home)
+
+
+def test_the_weekly_test_and_the_drill_pass_with_a_sound_backup_and_fail_with_a_damaged_one(shared):
+    service, taken = BackupService.of(shared), take(shared, full=True)
+    service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.word is Word.PASSED, report.verdict
-    assert report.measured.restoration
     assert report.measured.restoration.backup == taken
     assert report.measured.restoration.expected > 20
 
-
-@pytest.mark.parametrize("damage", [a_table, the_manifest, a_file, a_segment])
-def test_damage_is_found(shared: Cluster, haop: Haop, damage: Callable[[Path], None]) -> None:
-    taken = take(shared, full=True)
-    write(shared, 10**4, 10**4)
-    support.sql(shared, support.primary_of(shared), "DELETE FROM ledger WHERE id = 10000", database="shop")
-    await_archived(shared)
-    damage(repository(shared) / "backups" / taken)
-    if damage is not a_segment:  # the WAL of a segment that is still being written is not verified
-        done = haop("-C", str(shared.project.root), "backup", "verify", taken)
-        assert (done.code, taken in done.err) == (3, True), done
-        (repository(shared) / "backups" / f"{taken}.unusable").unlink()  # else the drill takes another one
+    home = repository(shared) / "backups" / taken
+    a_table_in_a_sound_archive(next(home.glob("base.tar.*")))
     with pytest.raises(HaopError):
-        Store.of(shared).run("try")
-    assert taken in (Store.of(shared).read().untried or "")
-    (repository(shared) / "backups" / f"{taken}.unusable").unlink(missing_ok=True)
+        service.run("try")
+    assert f"backup {taken} is damaged" in service.read().health.untried
+    home.with_suffix(".unusable").unlink()  # else the drill takes another one
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.word is Word.MISSED, report
     assert re.search(rf"backup {taken} cannot be restored: \w+", report.verdict.reasons[0]), report.verdict
-    shutil.rmtree(repository(shared) / "backups" / taken)
+    shutil.rmtree(home)
+    service.run("try")
+
+
+def a_record(path, at):
+    data = bytearray(content(path))
+    data[at] ^= 0xFF
+    pack(path, data)
+
+
+def the_records_from_one_on(path, at):
+    data = content(path)
+    pack(path, data[: at - 30] + bytes(len(data) - at + 30))
+
+
+def the_file(path, _):
+    path.unlink()
+
+
+@pytest.mark.parametrize("damage", [a_record, the_records_from_one_on, the_file])
+def test_damaged_wal_is_told_and_what_comes_before_it_is_offered(shared, haop, damage):
+    take(shared, full=True)
+    add_row(shared)
+    before = rows(shared)
+    switch(shared)
+    at = Lsn.parse(position(shared)).position % 2**24 + 30
+    add_row(shared)
+    name = switch(shared)
+    add_row(shared)
+    with repaired(compressed(shared, name)) as path:
+        damage(path, at)
+        with pytest.raises(Refused, match=f"WAL segment {name} is (damaged|missing)") as refused:
+            restored(shared, Target())
+        assert "--accept-loss" in refused.value.hint
+        assert rows_of(Recovery.of_running(shared, Target(), Quiet(), accept_loss=True)) == before
+        done = run(haop, shared, "backup", "verify")
+        assert (done.code, re.findall(r"(?m)^WAL: segment (\w+)", done.err)) == (3, [name]), done
+        assert not BackupService.of(shared).read().health.restorable, "so the schedule takes a new backup"
+    assert run(haop, shared, "backup", "verify").code == 0
+    assert restored(shared, Target()) == rows(shared)
+
+
+@pytest.mark.parametrize("zeroed", [False, True], ids=["a-byte", "its-end"])
+def test_damage_in_the_segment_that_is_being_written_is_told(shared, haop, zeroed):
+    take(shared, full=True)
+    add_row(shared)
+    before, lsn = rows(shared), Lsn.parse(position(shared))
+    add_row(shared)
+    assert BackupService.of(shared).read().health.complete
+    (path,) = repository(shared).glob(f"wal/????????{lsn.segment(0, 2**24)[8:]}.partial")
+    shared.runtime.stop("backup")  # it would receive the segment again
+    for node in ("db2", "db1"):
+        shared.runtime.stop(node)
+    with repaired(path):
+        at = lsn.position % 2**24
+        if zeroed:
+            path.write_bytes(path.read_bytes()[:at].ljust(2**24, b"\0"))
+        else:
+            flip(path, at + 30)
+        done = run(haop, shared, "backup", "verify")
+        assert done.code == 3, done
+        assert ("the archive had WAL until" if zeroed else f"segment {path.stem} is damaged") in done.err
+        place = shared.project.root.with_name(f"copy-{os.getpid()}-{zeroed}".lower())
+        copy = ("copy", str(place), f"--first-port={support.free_ports(2)}")
+        done = run(haop, shared, *copy)
+        assert (done.code, "--accept-loss" in done.err, place.exists()) == (2, True, False), done
+        done = run(haop, shared, *copy, "--accept-loss")
+        with ended_afterwards(place) as made:
+            assert (done.code, rows(made)) == (0, before), done
+    run(haop, shared, "up", "--yes")
+    assert run(haop, shared, "backup", "verify").code == 0
+
+
+def test_a_rebuild_from_damaged_wal_copies_the_primary(shared, haop):
+    take(shared, full=True)
+    add_row(shared)
+    switch(shared)
+    add_row(shared)
+    name = switch(shared)
+    add_row(shared)
+    standby = support.standby_of(shared)
+    with repaired(compressed(shared, name)) as path:
+        a_record(path, 45)
+        done = run(haop, shared, "rebuild", standby, "--from-backup", "--yes")
+    assert (done.code, "copied the primary, not a backup" in done.out, name in done.out) == (0, True, True), done
+    assert shared.engine.observe().streams(standby)
+
+
+@pytest.mark.every_engine
+@pytest.mark.core
+def test_after_the_loss_of_all_nodes_a_damaged_backup_and_damaged_wal_are_no_dead_end(runtime, haop):
+    with archived(runtime) as cluster:
+        write(cluster, 1, 10)
+        take(cluster)
+        newest = take(cluster, full=True)
+        write(cluster, 11, 20)
+        wanted = moment()
+        switch(cluster)
+        write(cluster, 21, 30)
+        name = switch(cluster)
+        write(cluster, 31, 40)
+        segment = compressed(cluster, name)
+        await_archived(cluster)
+        assert run(haop, cluster, "down", "--volumes", "--yes").code == 0
+        a_record(segment, 45)
+        its_second_half(next(repository(cluster).glob(f"backups/{newest}/base.tar.*")))
+
+        for target in ((), ("--to-time", moment().isoformat())):
+            done = run(haop, cluster, "up", "--from-backup", "--yes", *target)
+            assert (done.code, f"{name} is damaged" in done.err, "--accept-loss" in done.err) == (2, True, True), done
+        done = run(haop, cluster, "up", "--from-backup", "--to-time", wanted.isoformat(), "--yes")
+        again = Cluster.of(cluster.project)
+        assert_outcome(done, again, backup_disk(again))
+        assert rows(again) == {*range(1, 21)}
+        assert f"backup {newest} is damaged" in done.err
+        assert f"{name} is damaged" in done.err

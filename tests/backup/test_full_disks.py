@@ -1,14 +1,29 @@
 """The disk of the backups is full, or that of a node has no room for a restore."""
 
+import subprocess
+
 import pytest
 
-from haop.model.backups import Target
-from haop.operations import backup, status
-from haop.operations.backup import Store
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.service import BackupService
+from haop.errors import Refused
+from haop.operations import status
+from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.waiting import wait_until
 from tests import support
-from tests.backup.support import await_archived, repository, restored, take, with_repository, write
+from tests.backup.support import (
+    await_archived,
+    moment,
+    repository,
+    restored,
+    rows,
+    switch,
+    take,
+    with_repository,
+    write,
+)
 from tests.conftest import Haop
 from tests.disks import clear, fill, fill_folder, no_disks, small_disks, small_folder
 from tests.support import Quiet
@@ -26,7 +41,10 @@ def test_a_full_repository_stops_no_write_and_loses_no_backup(runtime: str) -> N
         with support.running(with_repository(made, folder / "backups")) as cluster:
             write(cluster, 1, 10)
             first = take(cluster)
-            Store.of(cluster).run("drilled", first)
+            BackupService.of(cluster).run("drilled", first)
+            before = moment()
+            write(cluster, 11, 11)
+            await_archived(cluster)
             fillers = fill_folder(repository(cluster))
             for number in range(3):
                 write(cluster, 100 + number, 100 + number)
@@ -35,13 +53,44 @@ def test_a_full_repository_stops_no_write_and_loses_no_backup(runtime: str) -> N
                 lambda: "backup-disk-full" in {finding.code for finding in status.observe(cluster).findings},
                 deadline=60, pause=0.5, waiting_for="the finding",
             )  # fmt: skip
-            done = backup.prune(Store.of(cluster), lambda _: None)
+            done = backup.prune(BackupService.of(cluster), lambda _: None)
             assert not done
+            assert restored(cluster, Target(time=before)) == {*range(1, 11)}
+            with pytest.raises(Refused, match="the archive has not received the primary's WAL"):
+                restored(cluster, Target())
             for filler in fillers:
                 filler.unlink()
             await_archived(cluster)
-            assert [each.id for each in Store.of(cluster).read().backups] == [first]
-            assert restored(cluster, Target()) == {*range(1, 11), 100, 101, 102}
+            assert [each.id for each in BackupService.of(cluster).read().backups] == [first]
+            assert restored(cluster, Target()) == {*range(1, 12), 100, 101, 102}
+
+
+@pytest.mark.parametrize("state", ["full", "read-only"])
+def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
+    with support.folder() as folder, small_folder(folder / "backups"):
+        made = support.make_project(folder / "shop", runtime=runtime)
+        with support.running(with_repository(made, folder / "backups")) as cluster:
+            where, home = ("-C", str(cluster.project.root)), repository(cluster)
+            write(cluster, 1, 10)
+            take(cluster)
+            write(cluster, 11, 20)
+            await_archived(cluster)
+            small = {path: path.read_bytes() for path in (home / "segment_size", home / "README.txt")}
+            fill_folder(home)
+            switch(cluster)
+            cluster.runtime.stop("backup")
+            cluster.runtime.start(cluster.services()["backup"])
+            wait_until(
+                lambda: any("No space" in line.message for line in cluster.runtime.logs(["backup"])),
+                deadline=60, pause=0.2, waiting_for="the service to find the disk full",
+            )  # fmt: skip
+            assert haop(*where, "down", "--volumes", "--yes").code == 0
+            assert {path: path.read_bytes() for path in small} == small
+            (home / "segment_size").write_bytes(b"")  # as a full disk has left it in format 2
+            if state == "read-only":
+                subprocess.run(("mount", "-o", "remount,ro", home), check=True)
+            done = haop(*where, "up", "--from-backup", "--yes")
+            assert (done.code, rows(Cluster.of(cluster.project))) == (3, {*range(1, 21)}), done
 
 
 def test_a_restore_that_has_no_room_is_refused_before_it_changes_anything(runtime: str, haop: Haop) -> None:
@@ -56,6 +105,6 @@ def test_a_restore_that_has_no_room_is_refused_before_it_changes_anything(runtim
             done = haop("-C", str(cluster.project.root), "restore", "--latest", "--yes")
             assert (done.code, "free some space" in done.err) == (1, True), done.err
             clear(cluster, "db1")
+            up(cluster, Quiet())  # the primary ends if it needs a new segment meanwhile
             write(cluster, 11, 12)
-            rows = support.sql(cluster, "db1", "SELECT count(*) FROM ledger", database="shop")
-            assert rows == [(12,)]
+            assert rows(cluster) == {*range(1, 13)}

@@ -1,57 +1,216 @@
-"""Random histories of a cluster with an archive: afterwards each backup that was kept is restored to the present."""
+"""Random histories of a cluster with backups, against a ledger of what it held at each moment.
 
+The rule: a restore ends with every archived commit up to its target and none after it; or it says what is missing
+before it replaces anything, and offers the best that can be had.
+"""
+
+import os
 import random
+import re
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import datetime
 
 import pytest
 
-from haop.model.backups import Choice
-from haop.operations import backup
-from haop.operations.backup import Store
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
+from haop.errors import Refused
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.project import load
 from tests import support
-from tests.backup.support import archived, await_archived, rows_of, take, write
-from tests.conftest import RUNTIMES, SEED, require
+from tests.backup.support import await_archived, flip, moment, repository, switch, take, with_repository
+from tests.conftest import SOAK, require
+from tests.disks import fill_folder, no_disks, small_folder
 from tests.support import Quiet
 
-EVENTS = ("changes", "full", "failover", "switchover", "archive killed", "segment", "prune")
+EVENTS = (
+    "ddl", "segment", "changes", "full", "failover", "switchover", "archive_killed", "restore", "restore", "restore",
+    "prune", "rehearsal", "settings", "full_disk", "damage",
+)  # fmt: skip
+STATE = """
+    SELECT 'row ' || id FROM public.ledger
+    UNION ALL SELECT 'table ' || tablename FROM pg_tables WHERE schemaname = 'public'
+    UNION ALL SELECT 'database ' || datname FROM pg_database WHERE datconnlimit <> -2"""
+# A seed and the number of its events. Between them the first two have a restore, a failover and a damaged file.
+SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), (1619, 4)]
 
 
-def happen(cluster: Cluster, event: str) -> None:
-    match event:
-        case "changes" | "full":
-            take(cluster, full=event == "full")
-        case "failover":
-            cluster.runtime.kill(support.primary_of(cluster))
-            cluster.engine.failover(None).run(Quiet(), lambda *_, **__: None)
-            up(cluster, Quiet())
-        case "switchover":
-            cluster.engine.switchover(None).run(Quiet(), lambda *_, **__: None)
-        case "archive killed":
-            cluster.runtime.kill("backup")
-            support.sql(cluster, support.primary_of(cluster), "SELECT pg_logical_emit_message(false, 'test', '')")
-            cluster.runtime.start(cluster.services()["backup"])
-        case "segment":
-            support.sql(cluster, support.primary_of(cluster), "SELECT pg_switch_wal()")
-        case "prune":
-            backup.prune(Store.of(cluster), lambda _: None)
+@dataclass(frozen=True)
+class Moment:
+    time: datetime
+    state: frozenset
+    before: tuple  # the states that have led to it
 
 
-@pytest.mark.repeated(20)
-def test_each_backup_that_was_kept_can_be_restored(repetition: int) -> None:
-    runtime, major = RUNTIMES[repetition % 2], (18, 15)[repetition // 2 % 2]
-    random.seed(f"{SEED} {repetition}")
-    events = random.choices(EVENTS, k=8)
-    print(f"seed {SEED}: {', '.join(events)}")
-    with archived(runtime, postgres=require(major, runtime), more='times = []\nkeep = "1s"\nminimum = 2') as cluster:
-        written = set()
-        for number, event in enumerate(["full", *events]):
-            write(cluster, 100 * number, 100 * number + 9)
-            written |= {*range(100 * number, 100 * number + 10)}
-            happen(cluster, event)
-        await_archived(cluster)
-        found = Store.of(cluster).read()
-        (only,) = found.ranges
-        assert len(only.backups) == len(found.backups) > 0
-        for each in only.backups:
-            assert rows_of(cluster, Choice(each, found.timeline, (), "", each.ended)) == written, each
+class History:
+    def __init__(self, cluster, haop, chance):
+        self.cluster, self.haop, self.chance = cluster, haop, chance
+        self.moments, self.states, self.count = [], [], 0
+        self.promised = 0  # the moments from this one on are younger than `keep`
+        self.damaged = None  # the name of a segment or a backup
+
+    def sql(self, statement, database="shop"):
+        return support.sql(self.cluster, support.primary_of(self.cluster), statement, database=database)
+
+    def state(self, cluster=None):
+        cluster = cluster or self.cluster
+        return frozenset(line for (line,) in support.sql(cluster, support.primary_of(cluster), STATE, database="shop"))
+
+    def write(self):
+        self.count += 1
+        self.sql(
+            f"CREATE TABLE IF NOT EXISTS public.ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES ({self.count})"
+        )
+        self.states.append(self.state())
+
+    def note(self):
+        self.moments.append(Moment(moment(), self.state(), tuple(self.states)))
+
+    def run(self, *arguments):
+        return self.haop("-C", str(self.cluster.project.root), *arguments)
+
+    def excuse(self, wanted, message):
+        """A refusal needs a cause: it names the damage, or the moment was pruned."""
+        is_pruned = self.moments.index(wanted) < self.promised
+        assert is_pruned or (self.damaged and self.damaged in message), message
+
+    def check(self, wanted):
+        def recovered(*, accept_loss):
+            recovery = Recovery.of_running(self.cluster, Target(time=wanted.time), Quiet(), accept_loss=accept_loss)
+            found = recovery.audit("shop", STATE, lambda _: None)
+            assert found.whole
+            return frozenset(found.lines)
+
+        try:
+            assert recovered(accept_loss=False) == wanted.state
+        except Refused as refusal:
+            print(f"  refused: {refusal.message}")
+            self.excuse(wanted, f"{refusal.message} {refusal.hint}")
+            if "--accept-loss" in refusal.hint:
+                assert recovered(accept_loss=True) in wanted.before
+
+    def ddl(self):
+        statement = self.chance.choice(["TABLE t_{} ()", "DATABASE d_{}"]).format(self.count)
+        self.sql(f"CREATE {statement}")
+        self.states.append(self.state())
+        self.note()
+        if self.chance.random() < 0.7:
+            self.sql(f"DROP {statement.removesuffix(' ()')}")
+            self.states.append(self.state())
+
+    def segment(self):
+        switch(self.cluster)
+
+    def changes(self):
+        take(self.cluster)
+
+    def full(self):
+        take(self.cluster, full=True)
+
+    def failover(self):
+        self.cluster.runtime.kill(support.primary_of(self.cluster))
+        self.cluster.engine.failover(None).run(Quiet(), lambda *_, **__: None)
+        up(self.cluster, Quiet())
+
+    def switchover(self):
+        self.cluster.engine.switchover(None).run(Quiet(), lambda *_, **__: None)
+
+    def archive_killed(self):
+        self.cluster.runtime.kill("backup")
+        self.write()
+        self.cluster.runtime.start(self.cluster.services()["backup"])
+
+    def restore(self):
+        wanted, before = self.chance.choice(self.moments), self.state()
+        done = self.run("restore", "--to-time", wanted.time.isoformat(), "--yes")
+        if done.code == 2:
+            self.excuse(wanted, done.err)
+            assert self.state() == before
+        else:
+            assert "\nrestored the state of" in f"\n{done.out}", done
+            assert self.state() == wanted.state
+            self.states = [*wanted.before]
+
+    def prune(self):
+        backup.prune(BackupService.of(self.cluster), lambda _: None)
+        self.promised = len(self.moments)
+
+    def rehearsal(self):
+        wanted, place = self.chance.choice(self.moments), self.cluster.project.root.with_name(f"copy-{self.count}")
+        done = self.run(
+            "copy", str(place), "--yes", "--to-time", wanted.time.isoformat(), f"--first-port={support.free_ports(2)}"
+        )
+        if done.code == 2:
+            self.excuse(wanted, done.err)
+            return
+        copy = Cluster.of(load(place))
+        try:
+            assert (done.code, self.state(copy)) == (0, wanted.state), done
+            support.sql(copy, support.primary_of(copy), "INSERT INTO ledger VALUES (-1)", database="shop")
+        finally:
+            support.end(copy)
+
+    def settings(self):
+        config = self.cluster.project.root / "haop.toml"
+        connections, prepared = self.chance.choice([50, 150]), self.chance.choice([0, 5])
+        lines = f"max_connections = {connections}\nmax_prepared_transactions = {prepared}\n"
+        text = re.sub(r"(?m)^max_(connections|prepared_transactions) = .*\n", "", config.read_text())
+        config.write_text(re.sub(r"(?m)^\[postgres\.parameters\].*\n", lambda line: line[0] + lines, text))
+        self.cluster = Cluster.of(load(config.parent))
+        up(self.cluster, Quiet(), lambda _: True)
+
+    def full_disk(self):
+        self.write()  # a commit after the last moment shows that the archive has all before it
+        await_archived(self.cluster)
+        fillers = fill_folder(repository(self.cluster))
+        switch(self.cluster)
+        self.write()
+        self.check(self.chance.choice(self.moments))
+        for filler in fillers:
+            filler.unlink()
+
+    def damage(self):
+        if self.damaged:
+            return
+        home = repository(self.cluster)
+        files = sorted([*home.glob("backups/*/base.tar.*"), *home.glob("wal/*.zst"), *home.glob("wal/*.gz")])
+        file = self.chance.choice(files)
+        self.damaged = file.parent.name if file.name.startswith("base") else file.name[:24]
+        how = self.chance.choice(["flipped", "cut", "deleted"] if len(self.damaged) == 24 else ["flipped", "cut"])
+        print(f"  {how}: {file.relative_to(home)}")
+        if how == "flipped":
+            flip(file, file.stat().st_size // 2)
+        elif how == "cut":
+            os.truncate(file, file.stat().st_size // 2)
+        else:
+            file.unlink()
+
+
+@pytest.mark.core
+@pytest.mark.soak
+@pytest.mark.parametrize(("seed", "length"), SEEDS)
+def test_a_restore_gives_the_state_of_its_moment_or_says_what_is_missing(seed, length, folder, haop):
+    chance = random.Random(seed)
+    events = chance.choices(EVENTS, k=length)
+    with ExitStack() as stack:
+        if "full_disk" in events:
+            if problem := no_disks():
+                pytest.skip(problem)
+            stack.enter_context(small_folder(folder / "backups"))
+        made = support.make_project(folder / "shop", postgres=require(15 if SOAK and seed % 2 else 18))
+        cluster = with_repository(made, folder / "backups", 'times = []\nkeep = "1s"\naccept_same_disk = true')
+        history = History(stack.enter_context(support.running(cluster)), haop, chance)
+        history.write()
+        for event in ("full", *events):
+            print(event)
+            getattr(history, event)()
+            history.write()
+            history.note()
+            await_archived(history.cluster)
+        for wanted in history.moments:
+            print(f"moment {history.moments.index(wanted)}")
+            history.check(wanted)

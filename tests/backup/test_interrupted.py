@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import psutil
 import pytest
 
+from haop.backup.service import BackupService
 from haop.errors import HaopError
-from haop.operations.backup import Store
 from haop.operations.cluster import Cluster
 from haop.waiting import wait_until
 from tests import support
@@ -47,13 +47,15 @@ def programs(cluster: Cluster, name: str) -> list[psutil.Process]:
 
 def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
     with archived("local") as cluster, ThreadPoolExecutor() as beside:
-        take(cluster)
-        running = beside.submit(Store.of(cluster).run, "try")
+        info = repository(cluster) / "backups" / f"{take(cluster)}.info"
+        *before, _, ended = info.read_text().split()
+        info.write_text(" ".join([*before, "300000", ended]) + "\n")  # a small one is not restored in slices
+        running = beside.submit(BackupService.of(cluster).run, "try")
         wait_until(
-            lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "cp")),
+            lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "tar")),
             deadline=60, pause=0, waiting_for="a slice to end",
         )  # fmt: skip
-        (copy,) = programs(cluster, "cp")
+        (copy,) = programs(cluster, "tar")
         script = copy.parent()
         assert script
         left = script.children()
@@ -62,20 +64,20 @@ def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
             running.result(60)
         _, left = psutil.wait_procs(left, timeout=30)
         assert not left
-        Store.of(cluster).run("try")
+        BackupService.of(cluster).run("try")
 
 
 RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
 DRILL_ENDS = "before haop.operations.heal.finish"
 POINTS = {
-    "restore_recovering": (RESTORE, "during haop.operations.restore.recovered", signal.SIGKILL),
+    "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_apart", signal.SIGKILL),
     "restore_recovered": (RESTORE, "after recover ", signal.SIGKILL),
     "restore_recovered_ctrl_c": (RESTORE, "after recover ", signal.SIGINT),
     "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
     "restore_nodes_stopped": (RESTORE, "after stop all nodes", signal.SIGKILL),
     "restore_primary_started": (RESTORE, "before set up roles", signal.SIGKILL),
-    "drill_recovering": (DRILL, "during haop.operations.backup.recovered", signal.SIGKILL),
-    "drill_recovering_ctrl_c": (DRILL, "during haop.operations.backup.recovered", signal.SIGINT),
+    "drill_recovering": (DRILL, "during haop.backup.service.BackupService.run_apart", signal.SIGKILL),
+    "drill_recovering_ctrl_c": (DRILL, "during haop.backup.service.BackupService.run_apart", signal.SIGINT),
 }
 
 

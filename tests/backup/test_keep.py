@@ -8,8 +8,8 @@ import time
 
 import pytest
 
+from haop.backup.service import BackupService
 from haop.model.table import Table
-from haop.operations.backup import Store
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.sidecars.backup import Archive
@@ -61,7 +61,7 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "180s"])])
+@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "360s"])])
 def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
     """The script's `remove` with the service's environment, and an rclone that prints its arguments."""
     made = support.make_project(folder / "shop")
@@ -70,7 +70,7 @@ def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
     cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
     (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
     (remove,) = re.findall(r"(?ms)^remove\(\) \{.*?^\}", cluster.stack()["offsite.sh"])
-    script = f'state=. repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nremove'
+    script = f'state=. here=closed: repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nremove'
     environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
     done = subprocess.run(
         ("sh", "-euc", script), cwd=folder, env=environment, capture_output=True, text=True, check=True
@@ -88,18 +88,23 @@ def test_nothing_is_pruned_until_the_unit_is_clear(runtime, haop):
         for path in (abandoned.parent, abandoned):
             os.chown(path, home.stat().st_uid, home.stat().st_gid)
         os.utime(abandoned, (time.time() - 3 * 86400,) * 2)
-        stored = {*home.glob("backups/*"), *home.glob("wal/" + "?" * 24), abandoned}
+
+        def contents():
+            segments = (path.name[:24] for path in home.glob("wal/0*"))
+            return {*home.glob("backups/*"), *home.glob("abandoned/*"), *segments}
+
+        stored = contents()
 
         ambiguous = set_keep(clear, "0m")
         done = haop("-C", root, "backup", "prune", "--yes")  # the service still has the earlier value
-        assert {path for path in stored if not path.exists()} == set()
+        assert stored - contents() == set()
         assert (done.code, done.out) == (0, "")
         assert "0 minutes or 0 months" in done.err
 
         for options in ((), ("--yes",)):  # before and after the restart of the service
             assert len(warnings(haop("-C", root, "up", "--json", *options))) == 1
-            assert Store.of(ambiguous).run("prune") == ""  # as the schedule and a full disk call it
-            assert {path for path in stored if not path.exists()} == set()
+            assert BackupService.of(ambiguous).run("prune") == ""  # as the schedule and a full disk call it
+            assert stored - contents() == set()
 
         set_keep(clear, "0min")
         assert warnings(haop("-C", root, "up", "--json", "--yes")) == []

@@ -1,6 +1,8 @@
 """The second copy of the backups, in a store like Amazon S3."""
 
 import itertools
+import json
+import os
 import re
 import shutil
 import socket
@@ -12,20 +14,38 @@ from pathlib import Path
 import psutil
 import pytest
 
-from haop.model.backups import Repository, Target
-from haop.operations import backup
-from haop.operations.backup import Store as Backups
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.repository import Health
+from haop.backup.service import BackupService
+from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.sidecars.offsite import Offsite
 from haop.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.support import archived, await_archived, repository, restored, take, write
+from tests.backup.support import (
+    archived,
+    await_archived,
+    ended_afterwards,
+    moment,
+    repository,
+    restored,
+    rows,
+    second_project,
+    switch,
+    take,
+    write,
+)
 from tests.conftest import REQUIRED, Haop
 from tests.findings import assert_outcome, backup_disk
 
 _COUNT = itertools.count(1)
+
+
+def docker_bridge():
+    return next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
 
 
 @pytest.fixture(scope="module")
@@ -34,8 +54,8 @@ def store(runtime: str) -> Iterator[Store]:
     host = "127.0.0.1"
     if runtime == "local" and not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
-    if runtime == "compose":
-        host = next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
+    if runtime != "local":
+        host = docker_bridge()
     with Store(host).running() as made:
         yield made
 
@@ -62,11 +82,11 @@ def begin_copying(haop, cluster):
     assert_outcome(haop("-C", str(cluster.project.root), "up", "--yes"), cluster, backup_disk(cluster))
 
 
-def copied(cluster: Cluster, *, fails: bool = False) -> Repository:
+def copied(cluster: Cluster, *, fails: bool = False) -> Health:
     """Copy now, not within a minute; what the backups' service then knows of it."""
     found = repository(cluster)
     for path in found.glob("offsite.*"):
-        if path.suffix not in {".begun", ".aside", ".removed"}:
+        if path.suffix not in {".begun", ".aside", ".removed", ".line", ".restored"}:
             path.unlink()
     cluster.runtime.stop("offsite")
     services = cluster.services()
@@ -81,7 +101,7 @@ def copied(cluster: Cluster, *, fails: bool = False) -> Repository:
         return (found / "offsite.copied").exists() and there.exists() and there.read_text().strip() >= newest
 
     wait_until(is_done, deadline=120, pause=0.1, waiting_for="the copy to fail" if fails else "the copy")
-    return Backups.of(cluster).read()
+    return BackupService.of(cluster).read().health
 
 
 def place_of(cluster: Cluster) -> str:
@@ -116,6 +136,119 @@ def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, hao
     assert copied(again).copied
 
 
+def lose_the_machine(haop, cluster):
+    assert haop("-C", str(cluster.project.root), "down", "--volumes", "--yes").code == 0
+    shutil.rmtree(repository(cluster))
+    repository(cluster).mkdir()
+
+
+@pytest.mark.every_engine
+def test_any_moment_comes_back_from_a_store_that_an_intruder_has_emptied(shop, store, haop):
+    where = ("-C", str(shop.project.root))
+    begin_copying(haop, shop)
+    early = moment()
+    write(shop, 11, 20)
+    take(shop, full=True)
+    write(shop, 21, 30)
+    assert haop(*where, "restore-point", "good").code == 0
+    support.sql(shop, support.primary_of(shop), "DELETE FROM ledger", database="shop")
+    newest = take(shop, full=True)
+    await_archived(shop)
+    copied(shop)
+    lose_the_machine(haop, shop)
+    store.bucket.objects.all().delete()  # object lock keeps the versions
+    assert store.contents(place_of(shop)) == {}
+
+    (line,) = json.loads(haop(*where, "backup", "list", "--offsite", "--json").out)["lines"]
+    assert (line["backups"][-1]["id"], [each["name"] for each in line["restore_points"]]) == (newest, ["good"])
+    done = haop(*where, "up", "--from-backup", "--to-name", "good", "--yes")
+    again = Cluster.of(shop.project)
+    assert_outcome(done, again, backup_disk(again))
+    assert rows(again) == {*range(1, 31)}
+    write(again, 31, 31)
+    assert restored(again, Target(time=early)) == {*range(1, 11)}
+    assert restored(again, Target()) == {*range(1, 32)}
+    assert copied(again).copied
+
+
+def test_a_rehearsal_does_not_take_the_store_from_production(shop, store, haop):
+    where = ("-C", str(shop.project.root))
+    begin_copying(haop, shop)
+    copied(shop)
+    before = store.contents(place_of(shop))
+    with second_project(shop, repository(shop).with_name("second-backups")) as rehearsal:
+        haop("-C", str(rehearsal.project.root), "up", "--from-backup", "--yes")
+        write(rehearsal, -1, -1)
+        switch(rehearsal)
+        take(rehearsal)
+        copied(rehearsal)
+    after = store.contents(place_of(shop))
+    assert len(after) > len(before)
+    write(shop, 11, 20)
+    await_archived(shop)
+    copied(shop)
+    assert "offsite-second-writer" in {finding.code for finding in status.observe(shop).findings}
+
+    lose_the_machine(haop, shop)
+    done = haop(*where, "up", "--from-backup")
+    assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
+    done = haop(*where, "up", "--from-backup", "--yes")
+    again = Cluster.of(shop.project)
+    assert_outcome(done, again, backup_disk(again))
+    assert rows(again) == {*range(1, 21)}
+    copied(again)
+    lose_the_machine(haop, again)
+    done = haop(*where, "up", "--from-backup")  # the choice was made
+    assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
+
+
+def test_a_cluster_that_finds_another_writer_in_its_line_begins_a_new_one(shop, store, haop):
+    """As the clone of a virtual machine, which remembers an earlier token."""
+    begin_copying(haop, shop)
+    copied(shop)
+    memory = repository(shop) / "offsite.line"
+    earlier = memory.read_text()
+    copied(shop)
+    shop.runtime.stop("offsite")
+    before = store.contents(place_of(shop))
+    memory.write_text(earlier)
+    write(shop, 11, 11)
+    switch(shop)
+    copied(shop)
+    after = store.contents(place_of(shop))
+    assert {name: after[name] for name in before} == before
+    lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
+    assert [len(line["backups"]) for line in lines] == [1, 1]
+
+
+def test_a_copy_from_the_store_leaves_it_as_it_was(shop, store, haop):
+    begin_copying(haop, shop)
+    copied(shop)
+    assert haop("-C", str(shop.project.root), "down").code == 0
+    before, place = store.contents(place_of(shop)), shop.project.root.with_name(f"rehearsal-{os.getpid()}")
+    done = haop("-C", str(shop.project.root), "copy", str(place), "--offsite", f"--first-port={support.free_ports(2)}")
+    with ended_afterwards(place) as copy:
+        assert (done.code, rows(copy)) == (0, {*range(1, 11)}), done
+        assert store.contents(place_of(shop)) == before
+        files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
+        assert [path for path in files if KEY.encode() in path.read_bytes()] == []
+        assert not (copy.project.state / "fetched").exists()
+
+
+def test_a_store_that_was_emptied_is_filled_again(shop, store, haop):
+    begin_copying(haop, shop)
+    copied(shop)
+    store.bucket.object_versions.delete()
+    switch(shop)
+
+    def backups():
+        lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
+        return [(line["line"], len(line["backups"])) for line in lines]
+
+    wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
+    assert copied(shop).copied, "also after a restart"
+
+
 def test_whatever_the_store_does_the_database_works(shop: Cluster, store: Store, haop: Haop) -> None:
     env = shop.project.root / ".env"
     begin_copying(haop, shop)
@@ -144,7 +277,7 @@ def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store
     take(cluster, full=True)
     copied(cluster)
     assert store.contents(place_of(cluster)).keys() > before
-    assert backup.prune(Backups.of(cluster), lambda _: None) == [first]
+    assert backup.prune(BackupService.of(cluster), lambda _: None) == [first]
     copied(cluster)
     removed = before - store.contents(place_of(cluster)).keys()
     assert len(removed) >= 2  # the backup and its .info; perhaps WAL
@@ -164,7 +297,7 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
     copied(cluster)
     before = store.contents(place_of(cluster)).keys()
     take(cluster, full=True)
-    prune = partial(backup.prune, Backups.of(cluster), lambda _: None)
+    prune = partial(backup.prune, BackupService.of(cluster), lambda _: None)
     assert wait_until(prune, deadline=30, pause=0.5, waiting_for="the first backup to be older than a second")
     store.keeps = True
     copied(cluster)
@@ -176,7 +309,7 @@ def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store,
     copied(shop)
     before = store.contents(place_of(shop))
     whole = max(before, key=lambda name: len(before[name]))
-    (info,) = {name for name in before if name != whole and name.rpartition("/")[0] == whole.rpartition("/")[0]}
+    (info,) = {name for name in before if name.rpartition("/")[0] == whole.rsplit("/", 2)[0]}
     store.bucket.Object(whole).put(Body=before[whole][:10000])
     store.bucket.Object(info).delete()
     copied(shop)

@@ -4,11 +4,12 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
 from haop.errors import Refused
-from haop.model import backups
-from haop.model.backups import Target
 from haop.model.lsn import Lsn
-from haop.operations import backup
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.waiting import wait_until
@@ -53,25 +54,23 @@ def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: 
             assert restored(cluster, target) == {row for row in written if row < 20 * turn + 10}, (target, turn)
         assert restored(cluster, Target()) == written
         now = datetime.now(UTC)  # nothing is committed after it
-        store = backup.Store.of(cluster)
+        store = BackupService.of(cluster)
         wait_until(lambda: store.read().ranges[-1].end >= now, deadline=30, waiting_for="the archive to be that far")
         assert restored(cluster, Target(time=now)) == written
 
 
 def test_what_cannot_be_restored_is_refused_with_what_can(runtime: str) -> None:
     with archived(runtime) as cluster:
-        store = backup.Store.of(cluster)
         with pytest.raises(Refused, match="no backup can be restored"):
-            backups.choose(store.read(), Target())
+            Recovery.of_running(cluster, Target(), Quiet())
         take(cluster)
-        found = store.read()
         for target in (
             Target(time=datetime(2020, 1, 1, tzinfo=UTC)), Target(time=datetime(2100, 1, 1, tzinfo=UTC)),
             Target(lsn=Lsn.parse("0/1000")), Target(lsn=Lsn.parse("FF/0")),
         ):  # fmt: skip
             with pytest.raises(Refused, match="cannot restore") as refused:
-                backups.choose(found, target)
+                Recovery.of_running(cluster, target, Quiet())
             assert refused.value.hint
             assert refused.value.hint.startswith("possible: 20")
         with pytest.raises(Refused, match="there is no restore point 'unknown'"):
-            backups.choose(found, Target(name="unknown"))
+            Recovery.of_running(cluster, Target(name="unknown"), Quiet())

@@ -6,10 +6,10 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from haop.model.backups import Target
+from haop.backup.choice import Target
+from haop.backup.restore import Restoring, plan
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.operations.restore import Restoring, plan
 from haop.operations.up import up
 from haop.waiting import wait_until
 from tests import support
@@ -79,7 +79,7 @@ class Impatient(Quiet):
 
 
 def test_who_interrupts_a_restore_is_told_which_data_are_there(shared: Cluster) -> None:
-    restoring = Restoring(shared, plan(shared, Target()))
+    restoring = Restoring(shared, plan(shared, Target(), Quiet()))
     assert restoring.interrupted == "nothing was changed"
     with pytest.raises(KeyboardInterrupt):
         restoring.run(Impatient(), lambda _: True)

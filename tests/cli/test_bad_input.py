@@ -113,6 +113,7 @@ def test_a_command_outside_a_project(refused: Refusals, command: tuple[str, ...]
         ("drill", "run"): ("kill",),
         ("restore",): ("--latest",),
         ("restore-point",): ("before",),
+        ("copy",): ("../staging",),
         ("backup", "keep"): ("20260131T030000Z",),
         ("backup", "unkeep"): ("20260131T030000Z",),
     }.get(command, ())

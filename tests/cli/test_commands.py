@@ -49,8 +49,8 @@ SPEC_KEYS = {
 }
 # What only one runtime has. [web] is a comment: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}
-OFFSITE = {"store", "endpoint", "region", "limit"}
-BACKUP = {"repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
+OFFSITE = {"host_key", "store", "endpoint", "region", "limit"}
+BACKUP = {"accept_same_disk", "repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
 RUNTIME_KEYS = {
     "local": {
         "local": {"user", "bindir", "log_size", "log_files"},

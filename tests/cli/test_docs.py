@@ -164,7 +164,7 @@ def test_a_commit_hash_or_a_date_is_found(text: str) -> None:
 
 def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
     scripts = {path.name.removesuffix(".j2") for path in shellcheck.TEMPLATES.glob("*.sh.j2")}
-    assert shellcheck.unrendered(scripts - {"offsite.sh", "common.sh"}) == {"offsite.sh.j2"}, "others include common.sh"
+    assert shellcheck.unrendered(scripts - {"pooler.sh", "common.sh"}) == {"pooler.sh.j2"}, "others include common.sh"
 
 
 @pytest.mark.parametrize("page", OF_THE_CODE, ids=lambda page: page.name)
@@ -190,7 +190,7 @@ def test_the_architecture_names_every_room() -> None:
 
 
 def test_every_command_in_a_hint_or_a_message_exists_with_its_options() -> None:
-    files = [*(ROOT / "haop").rglob("*.py"), *(ROOT / "templates").iterdir()]
+    files = [*(ROOT / "haop").rglob("*.py"), *(ROOT / "templates").rglob("*.*")]
     told = {(path.relative_to(ROOT), text) for path in files for text in messages(path)}
     found = {(path, call) for path, text in told for call in CALL.findall(text)}
     assert len(found) > 100, "it does find them"

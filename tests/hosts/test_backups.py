@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.model.backups import Target
+from haop.backup.choice import Target
 from haop.operations.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, await_archived, repository, restored, take, write

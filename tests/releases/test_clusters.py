@@ -13,6 +13,7 @@ from haop.project import load
 from haop.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.support import second_project
 from tests.conftest import REQUIRED, require_compose
 from tests.releases.versions import (
     FIRST,
@@ -83,6 +84,8 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert as_much_of(TODAY.json(project, "drill", "history"), history) == history
         assert as_much_of(TODAY.json(project, "drill", "show", report["id"]), report) == report
         assert report["id"] in TODAY.run(project, "drill", "history").out
+        if commit != FIRST and runtime != "hosts":
+            assert [each["name"] for each in TODAY.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in TODAY.run(project, "drill", "show", "last").out
 
         if commit == FIRST:
@@ -96,6 +99,8 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert TODAY.json(project, "switchover", "--yes")["new_primary"] != primary
         write(TODAY, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
+        TODAY.run(project, "backup")  # from 17 on a compressed backup whose parent is not
+        assert " has 30 rows" in TODAY.run(project, "restore", "--table", "ledger", "--latest").out
         TODAY.run(project, "restore", "--to-name", "twenty", "--yes", code=usual_code(project))
         assert rows(project) == [*range(1, 21)]
 
@@ -151,3 +156,44 @@ def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
 
         TODAY.run(project, "up", "--from-backup", "--yes", code=usual_code(project))
         assert rows(project) == [*range(1, 11)]
+
+
+def test_a_store_that_a_released_rehearsal_has_written_to_gives_production_back():
+    if not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+
+    def copy_now(project):
+        repository = Path(load(project).spec.sidecars["backup"].repository)
+        old.run(project, "down")
+        notes = [repository / name for name in ("offsite.copied", "offsite.backups")]
+        for note in notes:
+            note.unlink(missing_ok=True)
+        old.run(project, "up", "--yes", code=usual_code(project))
+        wait_until(
+            lambda: all(note.exists() and note.read_text().strip() for note in notes),
+            deadline=180, pause=0.2, waiting_for="the copy",
+        )  # fmt: skip
+
+    with Store("127.0.0.1").running() as store, released(SECOND) as old, project_of(old, "local") as project:
+        repository = project.with_name("backups")
+        start(old, project)
+        write(old, project, 1, 10)
+        append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
+        append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+        copy_now(project)
+        with second_project(Cluster.of(load(project)), project.with_name("second-backups")) as second:
+            rehearsal = second.project.root
+            old.run(rehearsal, "up", "--from-backup", "--yes", code=usual_code(project))
+            write(old, rehearsal, -1, -1)
+            copy_now(rehearsal)
+        write(old, project, 11, 20)
+        copy_now(project)
+        old.run(project, "down", "--volumes", "--yes")
+        shutil.rmtree(repository)
+        repository.mkdir()
+
+        assert "--line timeline-1 or --line timeline-2" in TODAY.run(project, "up", "--from-backup", code=2).err
+        TODAY.run(project, "up", "--from-backup", "--line", "timeline-1", "--yes", code=usual_code(project))
+        write(TODAY, project, 21, 30)
+        assert rows(project) == [*range(1, 31)]
+        assert " has 30 rows" in TODAY.run(project, "restore", "--table", "ledger", "--latest").out

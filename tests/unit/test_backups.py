@@ -3,6 +3,7 @@
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -10,11 +11,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from haop.backup.choice import Scan, Target, choose, route, stretch
+from haop.backup.findings import assess
+from haop.backup.lines import Line, living, obvious
+from haop.backup.repository import Repository, parse, parse_health
 from haop.errors import Refused
-from haop.model.backups import Repository, Target, choose, parse
 from haop.model.finding import Severity
 from haop.model.lsn import Lsn
-from haop.operations.backup_findings import assess
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.project import load
@@ -28,68 +31,194 @@ def seconds(hour: int) -> int:
     return int((NOW + timedelta(hours=hour)).timestamp())
 
 
+def backup(hour, timeline, parent="-", end=1):
+    """The lines for one that began at that hour, in the segment of that number."""
+    name = f"{NOW + timedelta(hours=hour):%Y%m%dT%H%M%SZ}"
+    info = f"{name} {parent} {timeline} {Lsn(hour * SIZE)} {Lsn(hour * SIZE + end)} 100 {seconds(hour) + 60}"
+    return [f"text backups/{name}.info {info}", f"file backups/{name}/base.tar.zst 9 {seconds(hour)}"]
+
+
+def segments(timeline, numbers, folder="wal", form=".zst"):
+    return [f"file {folder}/{Lsn(n * SIZE).segment(timeline, SIZE)}{form} 9 {seconds(n + 1)}" for n in numbers]
+
+
+FIRST, CHANGES, LAST = "20261221T130000Z", "20261221T140000Z", "20261221T180000Z"
+FORK = Lsn(4 * SIZE + 100)
+
+
+def lines_of(*more):
+    """A segment an hour, 0 to 9 without the fifth; a failover in the fourth; full backups at 1 and 6, changes at 2."""
+    return [
+        "format 3", f"current {seconds(10)}", *backup(1, 1), *backup(2, 1, FIRST), *backup(6, 2),
+        *segments(1, range(4)), *segments(1, [4], form=".partial"), *segments(2, [4, 6, 7, 8]),
+        *segments(2, [9], form=".partial"), f"text wal/00000002.history 1\t{FORK}\tno recovery target specified",
+        f"text points {Lsn(3 * SIZE)} {seconds(3)} early 1", "text points torn", "something else", *more,
+    ]  # fmt: skip
+
+
 def repository(*more: str) -> Repository:
-    """WAL of the hours 0 to 9 without the fifth, a segment an hour; a full backup at 1 and 6, changes at 2."""
-    return parse([
-        f"history 2 {SIZE}", f"current {seconds(10)}",
-        f"backup 20261221T130000Z - 1 {Lsn(SIZE)} {Lsn(SIZE + 1)} 100 {seconds(1) + 60} - yes",
-        f"backup 20261221T140000Z 20261221T130000Z 1 {Lsn(2 * SIZE)} {Lsn(2 * SIZE + 1)} 9 {seconds(2) + 60} kept yes",
-        f"backup 20261221T180000Z - 2 {Lsn(6 * SIZE)} {Lsn(6 * SIZE + 1)} 100 {seconds(6) + 60} - yes",
-        f"wal 0 4 {seconds(0)} {seconds(4)}", f"wal 6 9 {seconds(6)} {seconds(9)}",
-        f"point {Lsn(3 * SIZE)} {seconds(3)} early 1", "something else", *more,
-    ])  # fmt: skip
+    return parse(lines_of(*more))
+
+
+def health(*more):
+    return parse_health(lines_of(*more))
 
 
 def at(hour: float) -> Target:
     return Target(time=NOW + timedelta(hours=hour))
 
 
+def way(found, target):
+    return route(found, target, NOW + timedelta(hours=20))
+
+
+def restored_at(hour, timeline, left, *entries):
+    """The history file of a timeline that a restore has begun."""
+    *before, last = (f"text wal/{timeline:08X}.history {number}\t{lsn}" for number, lsn in entries)
+    return [*before, f"{last}\thaop restore at={seconds(hour)} left={left} end={END} writer=- after=-"]
+
+
 @pytest.mark.parametrize(
-    ("target", "backup"),
+    ("target", "backups"),
     [
-        (at(1.5), "20261221T130000Z"), (at(3), "20261221T140000Z"), (at(7), "20261221T180000Z"),
-        (at(9.9), "20261221T180000Z"), (Target(), "20261221T180000Z"), (Target(name="early"), "20261221T140000Z"),
-        (Target(lsn=Lsn(SIZE + 5)), "20261221T130000Z"), (Target(lsn=Lsn(8 * SIZE)), "20261221T180000Z"),
+        (at(1.5), [FIRST]), (at(3), [CHANGES, FIRST]), (at(7), [LAST, CHANGES, FIRST]),
+        (Target(), [LAST, CHANGES, FIRST]),
+        (Target(name="early"), [CHANGES, FIRST]), (Target(name=FIRST), [FIRST]), (Target(lsn=Lsn(SIZE + 5)), [FIRST]),
     ],
 )  # fmt: skip
-def test_the_last_backup_before_the_target_is_chosen(target: Target, backup: str) -> None:
-    chosen = choose(repository(), target)
-    assert (chosen.backup.id, chosen.timeline) == (backup, 2)
+def test_the_last_backup_before_the_target_comes_first(target, backups):
+    found = way(repository(), target)
+    assert ([each.id for each in found.backups], found.history.timeline) == (backups, 2)
 
 
-@pytest.mark.parametrize("target", [at(0.5), at(5), at(11), Target(lsn=Lsn(5 * SIZE)), Target(lsn=Lsn(99 * SIZE))])
-def test_what_is_in_a_gap_or_outside_is_refused_with_what_is_possible(target: Target) -> None:
+@pytest.mark.parametrize("target", [at(0.5), at(21), Target(lsn=Lsn(5)), Target(lsn=Lsn(99 * SIZE))])
+def test_what_is_outside_is_refused_with_what_is_possible(target):
     with pytest.raises(Refused) as refused:
-        choose(repository(), target)
-    assert refused.value.hint
+        way(repository(), target)
     assert refused.value.hint.count(" to ") == 2
 
 
-def test_a_time_that_a_restore_has_undone_is_in_the_abandoned_history() -> None:
-    undone = repository(f"undone {seconds(7)} {seconds(9)} 1")
-    chosen = choose(undone, at(8))
-    assert (chosen.backup, chosen.timeline) == (choose(undone, at(6.9)).backup, 1)
-    assert choose(undone, at(9.5)).timeline == 2
+@pytest.mark.parametrize(
+    ("hour", "timeline", "backup"), [(7, 2, LAST), (10.9, 2, LAST), (11.5, 3, CHANGES), (13, 4, LAST)]
+)
+def test_a_moment_belongs_to_the_history_that_the_cluster_had_then(hour, timeline, backup):
+    """At 11 back to the third hour, at 12 forward again to the eighth."""
+    found = repository(
+        *restored_at(11, 3, 2, (1, Lsn(3 * SIZE))), *restored_at(12, 4, 3, (1, FORK), (2, Lsn(8 * SIZE)))
+    )
+    chosen = way(found, at(hour))
+    assert (chosen.history.timeline, chosen.backups[0].id) == (timeline, backup)
 
 
-def test_an_unusable_backup_is_not_chosen() -> None:
-    line = f"backup 20261221T190000Z - 2 {Lsn(7 * SIZE)} {Lsn(7 * SIZE + 1)} 1 {seconds(7)} - no"
-    assert choose(repository(line), at(8)).backup.id == "20261221T180000Z"
+@pytest.mark.parametrize(
+    ("mark", "backups"),
+    [
+        (f"{LAST}.unusable a file differs from the manifest", [CHANGES, FIRST]),
+        (f"{FIRST}.unusable a file differs from the manifest", [LAST]),
+        (f"{LAST}.unusable timeline 2 of the primary ends at 0/6000000, before the end", [CHANGES, FIRST]),
+        (f"{CHANGES}.unusable timeline 1 of the primary ends at {FORK}, before the end", [LAST, CHANGES, FIRST]),
+    ],
+)
+def test_a_backup_is_left_out_if_it_or_its_parent_is_damaged_or_its_wal_was_lost(mark, backups):
+    assert [each.id for each in way(repository(f"text backups/{mark}"), Target()).backups] == backups
+
+
+END = Lsn(9 * SIZE + 800)
+
+
+@pytest.mark.parametrize(
+    ("target", "backup", "scan", "more", "missing"),
+    [
+        (Target(), 0, Scan(end=END), "", None),
+        (Target(), 0, Scan(end=END, damaged="X"), "", "WAL segment X is damaged"),
+        (Target(), 1, Scan(end=Lsn(5 * SIZE)), "", "WAL segment 000000020000000000000005 is missing"),
+        (Target(), 0, Scan(end=END), f"current 1 2 {END}", None),
+        (Target(), 0, Scan(end=END), f"current 1 2 {Lsn(END.position + 8)}", "the archive had WAL until"),
+        (Target(), 0, Scan(end=END), f"current 1 2 {Lsn(9 * SIZE + 8192)}", None),  # within a record
+        (Target(), 0, Scan(end=END), f"current 1 2 {Lsn(11 * SIZE)}", "the archive had WAL until"),
+        (Target(), 0, Scan(end=END), f"current 1 1 {Lsn(11 * SIZE)}", None),  # a failover has lost that
+        (Target(), 0, Scan(end=END), segments(3, [9])[0], "the history file of timeline 3 is missing"),
+        (at(3), 0, Scan(later=Lsn(3 * SIZE)), "", None),
+        (at(5.5), 0, Scan(end=Lsn(5 * SIZE)), "", "is missing"),
+        (at(8), 0, Scan(end=END, damaged="X", commit=at(8).time), "", None),
+        (Target(lsn=END), 0, Scan(end=END, damaged="X"), "", None),
+        (Target(lsn=Lsn(END.position + 8)), 0, Scan(end=END), "", "the archived WAL ends at"),
+    ],
+)
+def test_what_is_missing_before_the_target_is_named(target, backup, scan, more, missing):
+    found = repository(more)
+    chosen = way(found, target)
+    used = chosen.backups[backup]
+    made = choose(found, chosen, used, stretch(found, chosen.history, used.start), replace(scan, stop=used.end))
+    assert made.missing == missing or missing in made.missing
+
+
+@pytest.mark.parametrize(("reached", "missing"), [(END, None), (Lsn(7 * SIZE), "the archived WAL ends at 0/7000000")])
+def test_a_history_that_a_restore_has_left_must_reach_its_end(reached, missing):
+    found = repository(*restored_at(11, 3, 2, (1, Lsn(3 * SIZE))))
+    chosen = way(found, at(10))
+    used = chosen.backups[0]
+    scan = Scan(stop=used.end, end=reached)
+    assert choose(found, chosen, used, stretch(found, chosen.history, used.start), scan).missing == missing
+
+
+@pytest.mark.parametrize("text", ["", "0", "1677"])
+def test_a_damaged_segment_size_is_ignored(text):
+    assert repository(f"text segment_size {text}").segment_bytes == SIZE
+
+
+def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_of_the_fork():
+    found = repository()
+    chosen = way(found, at(4))
+    wal = stretch(found, chosen.history, chosen.backups[0].start)
+    assert wal.arguments()[5:] == ["1:2:3", "2:4:4"]
+    made = choose(found, chosen, chosen.backups[0], wal, Scan(stop=Lsn(4 * SIZE + 50), later=Lsn(4 * SIZE + 200)))
+    assert (made.timeline, made.fork) == (1, "000000020000000000000004")
+
+
+def test_a_backup_whose_own_wal_is_incomplete_is_useless():
+    found = repository()
+    chosen = way(found, Target())
+    used = chosen.backups[0]
+    assert choose(found, chosen, used, stretch(found, chosen.history, used.start), Scan(end=used.start)) is None
+
+
+def line(name, born, alive, commit=None):
+    born, alive, commit = (hour and NOW + timedelta(hours=hour) for hour in (born, alive, commit))
+    return Line(name=name, repository=Repository(), born=born, alive=alive, commit=commit)
+
+
+@pytest.mark.parametrize(
+    ("found", "alive", "chosen"),
+    [
+        ([line("first", None, 5, 5), line("recovery", 6, 9, 9)], ["recovery"], "recovery"),
+        ([line("first", None, 9, 9), line("rehearsal", 6, 7, 7)], ["first", "rehearsal"], "first"),
+        ([line("first", None, 8, 8), line("rehearsal", 6, 9, 9)], ["first", "rehearsal"], None),
+        (
+            [line("first", None, 8, 8), line("rehearsal", 6, 7, 7), line("recovery", 9, 10, 10)],
+            ["recovery"],
+            "recovery",
+        ),
+    ],
+)
+def test_of_two_lines_that_lived_at_once_only_the_older_one_with_the_last_commit_is_obvious(found, alive, chosen):
+    assert [each.name for each in living(found)] == alive
+    assert getattr(obvious(living(found)), "name", None) == chosen
 
 
 def test_the_service_tells_what_is_wrong() -> None:
-    late = repository("failed no space left on device", "free 10 1000")
+    late = health("failed no space left on device", "free 10 1000")
     found = {
         finding.code: finding for finding in assess(late, NOW + timedelta(hours=11), has_primary=True, scheduled=True)
     }
     assert found.keys() == {"backup-failed", "backup-behind", "backup-disk-full"}
     assert "no space left" in found["backup-failed"].message
-    assert not [*assess(repository("free 900 1000"), NOW + timedelta(hours=10), has_primary=True, scheduled=True)]
-    assert not [*assess(repository(), NOW + timedelta(hours=11), has_primary=False, scheduled=True)]
-    wal_alone = repository(f"copied {seconds(10)}", f"uncopied {seconds(9)} AccessDenied")
+    assert not [*assess(health("free 900 1000"), NOW + timedelta(hours=10), has_primary=True, scheduled=True)]
+    assert not [*assess(health(), NOW + timedelta(hours=11), has_primary=False, scheduled=True)]
+    wal_alone = health(f"copied {seconds(10)}", f"uncopied {seconds(9)} AccessDenied")
     (finding,) = assess(wal_alone, NOW + timedelta(hours=10), has_primary=True, scheduled=True)
     assert (finding.code, "AccessDenied" in finding.message) == ("offsite-failed", True)
-    none = repository("restorable")
+    none = health("restorable")
     assert [f.severity for f in assess(none, NOW, has_primary=True, scheduled=True)] == [Severity.INFO]
     assert [f.severity for f in assess(none, NOW, has_primary=True, scheduled=False)] == [Severity.ERROR]
 

@@ -13,6 +13,7 @@ _SLOT = "An inactive slot retains WAL until the disk is full."
 _LIBRARY = "Another build may sort text differently: indexes are silently wrong after a promotion."
 _SYNC = "If the only synchronous standby dies, all commits are blocked."
 _PROMISE = "`zero_loss` promises that no acknowledged write is lost, even if all nodes are."
+_WRITERS = "A restore has to know which of two clusters is production."
 _BACKUP = "A standby replays a DROP TABLE within milliseconds; only a backup has what was there before."
 _DOWN = (
     "While a node is down, the next failure is an outage; a hanging primary may resume and accept writes that are lost."
@@ -145,6 +146,8 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("backup-failed", "the last backup succeeded", _BACKUP),
     _check("backup-untested", "the last test restored a backup", "Only a restore shows that a backup is one."),
     _check("offsite-failed", "the backups are copied elsewhere", "A fire takes the machine with all its disks."),
+    _check("backup-second-writer", "one cluster writes to the repository", _WRITERS),
+    _check("offsite-second-writer", "one cluster writes to the offsite store", _WRITERS),
     _check("backup-disk-full", "the backups' disk has space", "Without space, no WAL is archived."),
     _check("backup-unknown", "the backup service answers", _BACKUP),
     _check("etcd-silent", "every member of etcd answers", _VOTES, runtime="hosts"),

@@ -4,11 +4,12 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
+from haop.backup.commands import keep_findings
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom, checking, error, info, warning
 from haop.model.spec import ClusterSpec, Durability, node_image
-from haop.operations import backup, discarded_wal, orphans
+from haop.operations import discarded_wal, orphans
 
 _check = partial(checking, Group.PROJECT)
 _PLAIN_TEXT = "Readable passwords are the most common way into a database."
@@ -138,7 +139,7 @@ def not_named(facts: Facts) -> Results:
 )
 def keep_ambiguous(facts: Facts) -> Results:
     """A retention with the unit `m`."""
-    yield from map(symptom, backup.keep_findings(facts.spec))
+    yield from map(symptom, keep_findings(facts.spec))
 
 
 @_check(

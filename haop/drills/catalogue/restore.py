@@ -1,12 +1,13 @@
 """A restore beside the cluster, while clients use it."""
 
+from haop.backup import choice
+from haop.backup.choice import Target
+from haop.backup.service import BackupService
+from haop.clock import SYSTEM_CLOCK
 from haop.drills import restoring
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
 from haop.errors import Refused
-from haop.model import backups
-from haop.model.backups import Target
-from haop.operations.backup import Store
 from haop.operations.cluster import Cluster
 
 
@@ -24,7 +25,7 @@ class Restore(Drill):
     def obstacle(self, cluster: Cluster) -> str | None:
         """Without a backup there is nothing to restore."""
         try:
-            backups.choose(Store.of(cluster).read(), Target())
+            choice.route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now())
         except Refused as error:
             return error.message
         return None

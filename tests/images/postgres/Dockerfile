@@ -17,7 +17,7 @@ RUN set -eu; \
     useradd --system --uid 999 --gid postgres --home-dir /var/lib/postgresql --shell /bin/bash postgres; \
     apt-get update -qq; \
     export DEBIAN_FRONTEND=noninteractive; \
-    apt-get install -y -qq --no-install-recommends gosu locales postgresql-common; \
+    apt-get install -y -qq --no-install-recommends gosu locales postgresql-common zstd; \
     localedef -i en_US -f UTF-8 en_US.UTF-8; \
     sed -i 's/^#* *create_main_cluster.*/create_main_cluster = false/' /etc/postgresql-common/createcluster.conf; \
     apt-get install -y -qq --no-install-recommends "postgresql-$PG_MAJOR"; \

@@ -14,7 +14,8 @@ from haop.sidecars.backup import Archive
 _MARK = "system_identifier"  # see backup.sh
 _FETCHING = "fetching"  # see offsite.sh
 # What an interrupted beginning leaves, and a new disk has.
-_BEGUN = {"README.txt", "wal", "backups", "segment_size", "points", "undone", "lost+found", _FETCHING}
+_BEGUN = {"README.txt", "wal", "backups", "abandoned", "segment_size", "points", "undone", "lost+found", _FETCHING}
+_OF_SCRIPTS = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
 
 
 def check(cluster: Cluster, *, restoring: bool = False) -> None:
@@ -35,13 +36,17 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
     if folder.resolve() == root or folder.resolve() in root.parents or root in folder.resolve().parents:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
     if not restoring and _has(folder, _FETCHING, hidden=False):
-        raise Refused(f"{folder} was being filled from the other store", hint="to go on: haop up --from-backup")
+        raise Refused(f"{folder} was being filled from the offsite store", hint="to go on: haop up --from-backup")
     if not has_backups(folder):
-        if strange := sorted(each.name for each in folder.iterdir() if each.name not in _BEGUN):
+        if strange := sorted(each.name for each in folder.iterdir() if _is_strange(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
             raise Refused(f"backup.repository: {folder} has other files, such as {strange[0]}", hint=hint)
     elif not restoring and _is_empty(cluster):
         raise _of_lost_cluster(archive)
+
+
+def _is_strange(name: str) -> bool:
+    return name not in _BEGUN and not name.startswith(_OF_SCRIPTS)
 
 
 def check_on_host(cluster: Cluster) -> None:

@@ -6,21 +6,22 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from haop.backup import commands
+from haop.backup.repository import Health
 from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
-from haop.model.backups import Repository
 from haop.model.containers import layout
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.sizes import size
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
-from haop.operations import backup
 from haop.operations.cluster import Cluster
 from haop.sidecars.backup import Archive
 
 _LATE = timedelta(minutes=2)
 _UNCOPIED = timedelta(minutes=15)
+_RIVAL = timedelta(days=1)  # for so long after its last write
 _FULL = 0.05  # of the disk
 
 
@@ -31,12 +32,16 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     if _shares_disk(cluster, archive.repository):
         yield Finding(
-            code="backup-disk", severity=Severity.WARNING, node=Archive.name,
+            code="backup-disk", severity=Severity.INFO if archive.accept_same_disk else Severity.WARNING,
+            node=Archive.name,
             message=f"the backups are on the disk of the database: if it fails, both are gone ({archive.repository})",
-            hint="choose a folder on another disk: backup.repository in haop.toml",
+            hint=None if archive.accept_same_disk else (
+                "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
+                "accept_same_disk = true under [backup]"
+            ),
         )  # fmt: skip
     try:
-        found = backup.health(cluster)
+        found = commands.health(cluster)
     except HaopError as error:
         yield Finding(
             code="backup-unknown", severity=Severity.WARNING, node=Archive.name,
@@ -63,8 +68,9 @@ def _shares_disk(cluster: Cluster, repository: str) -> bool:
     return False
 
 
-def assess(found: Repository, now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
+def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
     """The problems that the service itself knows of. Pure."""
+    yield from _second_writers(found, now)
     if not found.restorable:
         soon = scheduled and not found.failed
         yield Finding(
@@ -89,7 +95,7 @@ def assess(found: Repository, now: datetime, *, has_primary: bool, scheduled: bo
         last = f"the last complete one is {elapsed(found.copied, now)} old" if found.copied else "there has been none"
         yield Finding(
             code="offsite-failed", severity=Severity.ERROR, node="offsite",
-            message=f"the backups are not copied to the other store: {found.uncopied or 'no answer'}; {last}",
+            message=f"the backups are not copied to the offsite store: {found.uncopied or 'no answer'}; {last}",
             hint="see when it began: haop logs --node offsite",
         )  # fmt: skip
     if found.untried:
@@ -109,6 +115,28 @@ def assess(found: Repository, now: datetime, *, has_primary: bool, scheduled: bo
             code="backup-disk-full", severity=Severity.ERROR, node=Archive.name,
             message=f"the disk of the backups is almost full: {size(found.free_bytes or 0)} left",
             hint="remove old backups: lower backup.keep in haop.toml, haop up, haop backup prune",
+        )  # fmt: skip
+
+
+def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
+    if found.conflict:
+        yield Finding(
+            code="backup-second-writer", severity=Severity.ERROR, node=Archive.name,
+            message=f"this cluster archives nothing: {found.conflict}",
+            hint="give one of the two an empty folder as backup.repository in haop.toml, then: haop up",
+        )  # fmt: skip
+    for name in found.displaced:
+        yield Finding(
+            code="backup-second-writer", severity=Severity.WARNING, node=Archive.name,
+            message=f"a cluster that was restored from the repository has written to it; that is in displaced/{name}",
+            hint="if it was a rehearsal, delete that folder of the repository; for the next one: haop copy",
+        )  # fmt: skip
+    if found.rival and now - found.rival[0] < _RIVAL:
+        at, line = found.rival
+        yield Finding(
+            code="offsite-second-writer", severity=Severity.WARNING, node="offsite",
+            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as the line {line}",
+            hint="remove [offsite] from the one that is not production; see both: haop backup list --offsite",
         )  # fmt: skip
 
 

@@ -2,28 +2,25 @@
 
 import shlex
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from haop.backup import history
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold
 from haop.control.audit import audited
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model import backups
-from haop.model.backups import Choice, Target
-from haop.model.endpoint import Endpoint
 from haop.model.service import State
-from haop.operations import render, repository_folder, status, up
-from haop.operations.backup import Store, explained, recovered
+from haop.operations import status, up
 from haop.operations.cluster import Cluster
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.progress import Progress
 from haop.runtimes.data import KeepsData
 from haop.sidecars.backup import Archive
-from haop.sidecars.offsite import Offsite
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -33,33 +30,38 @@ if TYPE_CHECKING:
 class Plan:
     """What a restore will do."""
 
-    choice: Choice
+    recovery: Recovery
     node: str  # the primary with the restored data
 
     def __str__(self) -> str:
+        choice = self.recovery.choice
         return (
-            f"restore {self.choice.summary}, from backup {self.choice.backup.id}, on {self.node}, and clone the other "
+            f"restore {choice.summary}, from backup {choice.backup.id}, on {self.node}, and clone the other "
             "nodes again; what was written since then is no longer in the database"
         )
 
 
-def plan(cluster: Cluster, target: Target) -> Plan:
-    """Choose the backup and the node; changes nothing.
+def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Plan:
+    """Choose the backup and the node, and read the WAL; changes nothing.
 
     Raises:
         Refused: there are no backups, or the target cannot be reached with them.
         NoPrimary: there is no primary.
     """
-    store = Store.of(cluster)
-    _require_hosts(cluster)
+    BackupService.of(cluster, running=False)
+    require_hosts(cluster)
     cluster.check_image()
     if not (primary := cluster.engine.observe().primary):
-        hint = "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup"
+        hint = (
+            "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup, which "
+            "takes the same targets"
+        )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
-    return Plan(backups.choose(store.read(), target), _home(cluster, primary.name))
+    node = home(cluster, primary.name)
+    return Plan(Recovery.of_running(cluster, target, progress, accept_loss=accept_loss), node)
 
 
-def _require_hosts(cluster: Cluster) -> None:
+def require_hosts(cluster: Cluster) -> None:
     """Refuse while the state of a node is unknown: it could go on with its old data."""
     for node in cluster.project.spec.nodes:
         if (found := cluster.runtime.state(node.name)).state is State.UNKNOWN:
@@ -67,7 +69,7 @@ def _require_hosts(cluster: Cluster) -> None:
             raise Refused(f"the state of {node.name} is unknown: {found.remark}", hint=hint)
 
 
-def _home(cluster: Cluster, primary: str) -> str:
+def home(cluster: Cluster, primary: str) -> str:
     """The node that begins with the restored data: the primary, or over several hosts one where the backups are.
 
     Raises:
@@ -99,24 +101,30 @@ class Restoring:
         Raises:
             HaopError: the recovery failed, and nothing was changed; or `haop up` has to complete the start.
         """
-        cluster, plan = self._cluster, self._plan
-        store = Store.of(cluster)
-        with audited(cluster.project, "restore", node=plan.node) as outcome:
-            outcome.detail = plan.choice.summary
-            _recover(store, plan, progress)
+        cluster, node, recovery = self._cluster, self._plan.node, self._plan.recovery
+        before = recovery.repository.history
+        with audited(cluster.project, "restore", node=node) as outcome:
+            # The archive may not have seen the latest promotion.
+            nodes = cluster.engine.observe().reachable
+            highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
+            recovery.repository = replace(recovery.repository, highest=highest)
+            end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
+            recovery.beside(node, progress, "primary", history.note(before, end, before.writer))
+            outcome.detail = recovery.choice.summary
             with guard_hold.hold(cluster.project, "restore"):
                 primary = cluster.engine.observe().primary
-                if not primary or _home(cluster, primary.name) != plan.node:
+                if not primary or home(cluster, primary.name) != node or primary.server.timeline > highest:
                     hint = "repeat the command once there is a primary: haop status"
                     raise HaopError("another node is the primary now; nothing was changed", hint=hint)
-                _require_hosts(cluster)
-                # First: from then on a time after the target is one of the abandoned history.
-                store.run("undone", f"{plan.choice.moment.timestamp():.6f}")
-                _end_history(cluster, primary.endpoint)
+                require_hosts(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._begun = SYSTEM_CLOCK.now()
-                    self._old = _engine(cluster).begin_again(plan.node, primary.name)
+                    self._old = restorable(cluster).begin_again(node, primary.name)
                     self._placed = True
+                # The history file has the time at which the copy was ready, and the old data have served until now.
+                with suppress(HaopError):  # the disk may be full
+                    since = recovery.choice.commit or recovery.choice.backup.ended
+                    recovery.service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))
                 return up.up(cluster, progress, consent)
 
     @property
@@ -138,7 +146,7 @@ class Restoring:
         (node, folder), spec = found, self._cluster.project.spec
         inside = f"docker exec {spec.name}-{node}-1 " if spec.in_containers else ""
         where = f"on host {spec.host_of(node)}: " if spec.places else ""
-        return f"the data of before are kept; when nobody misses anything: {where}{inside}rm -rf {shlex.quote(folder)}"
+        return f"the old data are kept; to delete them: {where}{inside}rm -rf {shlex.quote(folder)}"
 
     def _told(self) -> tuple[str, str] | None:
         """What the node has said of them when it started."""
@@ -148,49 +156,8 @@ class Restoring:
         return next(((self._plan.node, folder) for folder in said if folder), None)
 
 
-def begin(cluster: Cluster, progress: Progress) -> None:
-    """Give a cluster that has lost all its data the latest state of the backups; `haop up` then starts it.
-
-    Raises:
-        Refused: a node has data, or there is no backup.
-    """
-    spec, runtime = cluster.project.spec, cluster.runtime
-    _require_hosts(cluster)
-    cluster.check_image()
-    if left := [node.name for node in spec.nodes if runtime.state(node.name).state is not State.ABSENT]:
-        hint = "to restore a cluster that has data: haop restore"
-        raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
-    repository_folder.check(cluster, restoring=True)
-    store = Store.of(cluster, running=False)
-    render.write(cluster.project, cluster.stack())
-    services = cluster.services()
-    runtime.create(services, progress.step)
-    if offsite := services.get(Offsite.name):
-        with progress.step("fetch the newest backup from the other store"), explained():
-            runtime.start(offsite)
-            store.runtime.run_script(offsite, "fetch")
-    runtime.start(store.service)
-    chosen = Plan(backups.choose(store.read(), Target()), _home(cluster, spec.nodes[0].name))
-    with audited(cluster.project, "restore", node=chosen.node) as outcome:
-        outcome.detail = chosen.choice.summary
-        _recover(store, chosen, progress)
-        _engine(cluster).begin_again(chosen.node, chosen.node)
-
-
-def _recover(store: Store, plan: Plan, progress: Progress) -> None:
-    with progress.step(f"recover {plan.choice.summary}") as say, explained():
-        for _ in recovered(store, plan.choice, say, node=plan.node):
-            pass
-
-
-def _end_history(cluster: Cluster, primary: Endpoint) -> None:
-    """Write one more record: a later restore can then reach every moment before this one."""
-    with suppress(HaopError), connected(primary, cluster.accounts.admin) as link:
-        link.execute("SET synchronous_commit = local")
-        replication.write_token(link, "haop restore")
-
-
-def _engine(cluster: Cluster) -> Restorable:
+def restorable(cluster: Cluster) -> Restorable:
+    """Its engine, if that can begin with restored data."""
     if not isinstance(cluster.engine, Restorable):
         raise Refused("this engine cannot begin with restored data", hint="restore a table: haop restore --table")
     return cluster.engine

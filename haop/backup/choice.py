@@ -1,0 +1,238 @@
+"""Which backup and which WAL lead to a target, and whether they reach it. Pure.
+
+A recovery stops after the last transaction that ended before the target, not before the first one after it, as
+PostgreSQL's own targets do: DROP DATABASE and setval() take effect before their commit.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from itertools import groupby
+
+from haop.backup.history import History
+from haop.backup.repository import Backup, Repository, local_time
+from haop.errors import Refused
+from haop.model.lsn import Lsn
+
+_PAGE = 8192
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """What to restore: the state at a moment, a position, a restore point or a backup; none of these: the latest."""
+
+    time: datetime | None = None
+    lsn: Lsn | None = None
+    name: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Route:
+    """A target, placed in a history."""
+
+    title: str
+    history: History
+    backups: tuple[Backup, ...]  # from which it can be reached, the best first
+    time: datetime | None = None
+    lsn: Lsn | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stretch:
+    """Segments without a gap, to be read from a position on."""
+
+    start: Lsn
+    segments: tuple[tuple[int, int], ...]  # timeline and number
+    limit: Lsn | None = None  # the last one is of an ancestor, and counts only until there
+    gap: str | None = None  # the name of the next segment, if later ones are there
+
+    def arguments(self, time: datetime | None = None, lsn: Lsn | None = None, end: Lsn | None = None) -> list[str]:
+        """For `backup.sh scan`, which is to read until that time or position; `end` is that of the backup."""
+        runs = [[*run] for _, run in groupby(self.segments, lambda segment: segment[0])]
+        until = min(filter(None, (lsn, self.limit)), default=None)
+        moment = f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}" if time else None
+        limits = (str(each or "-") for each in (self.start, end, moment, until))
+        return ["scan", *limits, *(f"{run[0][0]}:{run[0][1]}:{run[-1][1]}" for run in runs)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scan:
+    """What `backup.sh scan` has found; see there."""
+
+    stop: Lsn | None = None
+    commit: datetime | None = None
+    later: Lsn | None = None
+    end: Lsn | None = None
+    damaged: str | None = None
+
+    @classmethod
+    def parse(cls, lines: Iterable[str]) -> "Scan":
+        """From what it prints."""
+        found = dict(line.split() for line in lines)
+        stop, later, end = (Lsn.parse(found[name]) if name in found else None for name in ("stop", "later", "end"))
+        commit = datetime.fromisoformat(found["commit"]).replace(tzinfo=UTC) if "commit" in found else None
+        return cls(stop=stop, commit=commit, later=later, end=end, damaged=found.get("damaged"))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    """How far a recovery goes."""
+
+    title: str  # of the target
+    backup: Backup
+    timeline: int
+    stop: Lsn  # where the last record begins
+    fork: str | None  # the segment in which the history leaves that timeline
+    commit: datetime | None  # the last one that is replayed
+    missing: str | None = None  # why that is not all up to the target
+    end: Lsn  # of the WAL that was read
+    open_ended: bool = False  # the archive has no transaction after the target
+
+    @property
+    def reached(self) -> str:
+        """The last commit, for an operator."""
+        if self.commit:
+            return f"last commit at {self.commit.astimezone().isoformat(' ', 'microseconds')}"
+        return f"no commit after the backup of {local_time(self.backup.at)}"
+
+    @property
+    def summary(self) -> str:
+        """Target and last commit."""
+        return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached})"
+
+
+def route(repository: Repository, target: Target, now: datetime) -> Route:
+    """The history that a target lies in, and the backups before it.
+
+    Raises:
+        Refused: there is no such backup or restore point; with what can be restored.
+    """
+    if not any(each.sound for each in repository.backups):
+        raise Refused(f"no backup can be restored{_damaged(repository)}", hint="see why: haop backup list")
+    title, history, lsn = "the latest state", repository.history, target.lsn
+    if target.time:
+        title = f"the state of {local_time(target.time)}"
+        undone = next((each for each in repository.restores if each.at > target.time), None)
+        history = repository.history_of(undone.left) if undone else history
+    elif target.name:
+        title, timeline, lsn = _named(repository, target.name)
+        left = (repository.history_of(each.left) for each in reversed(repository.restores))
+        history = next((each for each in (history, *left) if each.has(timeline, lsn)), repository.history_of(timeline))
+    elif lsn:
+        title = f"the state at {lsn}"
+    backups = tuple(
+        each
+        for each in reversed(repository.backups)
+        if each.sound
+        and history.has(each.timeline, each.end)
+        and (target.time is None or each.ended <= target.time)
+        and (lsn is None or each.end <= lsn)
+    )
+    beyond = target.lsn and repository.number(Lsn(target.lsn.position - 1)) > max(
+        repository.numbers(history), default=0
+    )
+    if not backups or beyond or (target.time and target.time > now):
+        raise unreachable(title, repository)
+    return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
+
+
+def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
+    """Title, timeline and position of the newest restore point of that name, else of the end of that backup."""
+    if point := next((each for each in reversed(repository.points) if each.name == name), None):
+        return f"the point '{name}', of {local_time(point.at)}", point.timeline, point.lsn
+    if backup := next((each for each in repository.backups if each.id == name), None):
+        return f"the end of backup {name}", backup.timeline, backup.end
+    known = ", ".join(dict.fromkeys(each.name for each in repository.points)) or "none"
+    raise Refused(f"there is no restore point '{name}'", hint=f"restore points: {known}")
+
+
+def unreachable(title: str, repository: Repository) -> Refused:
+    """The error for a target that no backup leads to."""
+    alone = [f"--to-name {each.id}" for each in repository.backups if each.sound and repository.is_alone(each)]
+    possible = "; ".join([*map(str, repository.ranges), *alone])
+    hint = f"possible: {possible}" if possible else "see why: haop backup list"
+    return Refused(f"cannot restore {title}{_damaged(repository)}", hint=hint)
+
+
+def _damaged(repository: Repository) -> str:
+    names = sorted([*repository.unreadable, *(each.id for each in repository.backups if not each.sound)])
+    return f"; damaged backups: {', '.join(names)}" if names else ""
+
+
+def stretch(repository: Repository, history: History, start: Lsn) -> Stretch:
+    """The segments of a history from a position on, until the first that is missing."""
+    size, segments, limit = repository.segment_bytes, [], None
+    number = repository.number(start)
+    while (key := (history.timeline_of(number, size), number)) in repository.segments:
+        segments.append(key)
+        number += 1
+    # A new timeline may have no WAL yet. The same segment of the timeline before has all until it began.
+    for fork in reversed(history.forks):
+        if not limit and repository.number(fork.at) == number and (fork.timeline, number) in repository.segments:
+            segments.append((fork.timeline, number))
+            limit = fork.at
+    has_more = any(each > number for each in repository.numbers(history))
+    return Stretch(start=start, segments=tuple(segments), limit=limit, gap=repository.name(*key) if has_more else None)
+
+
+def stretches(repository: Repository, history: History) -> Sequence[Stretch]:
+    """All WAL of a history."""
+    numbers = {*repository.numbers(history)}
+    firsts = sorted(number for number in numbers if number - 1 not in numbers)
+    return [stretch(repository, history, Lsn(first * repository.segment_bytes)) for first in firsts]
+
+
+def choose(repository: Repository, way: Route, backup: Backup, read: Stretch, scan: Scan) -> Choice | None:
+    """How far a backup gets with that WAL; None if it does not even become consistent before the target."""
+    reached = scan.later or scan.end
+    if reached is None or reached < backup.end or scan.stop is None:
+        return None
+    timeline = max(way.history.timeline_at(scan.stop), backup.timeline)
+    end = way.history.end_of(timeline)
+    fork = next((each for each in read.segments if end and each[1] == repository.number(end)), None)
+    at_limit = read.limit is not None and reached >= read.limit and not (way.lsn and way.lsn <= read.limit)
+    exact = (way.lsn is not None and reached >= way.lsn) or (way.time is not None and way.time == scan.commit)
+    complete = not at_limit and (scan.later is not None or exact)
+    return Choice(
+        title=way.title, backup=backup, timeline=timeline, stop=scan.stop, commit=scan.commit, end=reached,
+        fork=repository.name(*fork) if fork else None, open_ended=not complete,
+        missing=None if complete else _missing(repository, way, read, scan, reached),
+    )  # fmt: skip
+
+
+def why_not(repository: Repository, way: Route, read: Stretch, scan: Scan) -> str:
+    """Why `choose` has found a backup useless."""
+    if scan.later:
+        return "it has commits after the target"
+    number = read.segments[-1][1] + 1 if read.segments else repository.number(read.start)
+    following = repository.name(way.history.timeline_of(number, repository.segment_bytes), number)
+    return f"WAL segment {scan.damaged} is damaged" if scan.damaged else f"WAL segment {following} is missing"
+
+
+def _missing(repository: Repository, way: Route, read: Stretch, scan: Scan, reached: Lsn) -> str | None:
+    """Why the WAL that was read is not all that there was; None if nothing says so."""
+    if scan.damaged:
+        return f"WAL segment {scan.damaged} is damaged at {reached}"
+    if read.gap:
+        return f"WAL segment {read.gap} is missing"
+    if way.history == repository.history and (lost := lost_end(repository, read, reached)):
+        return lost
+    if way.history == repository.history and not way.lsn:
+        return None
+    # In format 2, a history that a restore has left ends with a commit after all of its moments.
+    ends = [each.end for each in repository.restores if each.end and each.left == way.history.timeline]
+    return f"the archived WAL ends at {reached}" if way.lsn or not ends or reached < max(ends) else None
+
+
+def lost_end(repository: Repository, read: Stretch, reached: Lsn) -> str | None:
+    """Why the current history once went on after the last record that can be read."""
+    if repository.history.timeline < repository.timeline:
+        return f"the history file of timeline {repository.timeline} is missing or damaged"
+    timeline, received = repository.health.received or (0, reached)
+    if timeline < repository.timeline or (timeline == repository.timeline and received <= reached):
+        return None
+    # The primary may have been in the middle of a record, and then at the end of a page.
+    last = (timeline, repository.number(Lsn(received.position - 1)))
+    if received.position % _PAGE == 0 and last in read.segments:
+        return None
+    return f"the archive had WAL until {received}, and what is left ends at {reached}"

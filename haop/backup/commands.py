@@ -1,0 +1,177 @@
+"""`haop backup` and `haop restore-point`: take, list, verify, keep and remove backups."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from haop.backup import choice, repository
+from haop.backup.choice import Stretch
+from haop.backup.history import History
+from haop.backup.lines import Line
+from haop.backup.offsite import OffsiteStore
+from haop.backup.repository import Backup, Health, Repository
+from haop.backup.service import BackupService, started
+from haop.control.audit import audited
+from haop.errors import HaopError, NoPrimary
+from haop.model.finding import Finding, Severity
+from haop.model.lsn import Lsn
+from haop.model.service import State
+from haop.model.spec import ClusterSpec
+from haop.operations.cluster import Cluster
+from haop.postgres import replication
+from haop.postgres.connection import connected
+from haop.progress import Progress
+from haop.sidecars.backup import Archive
+from haop.sidecars.offsite import Offsite
+
+
+def health(cluster: Cluster) -> Health:
+    """What the backup service knows without looking at each file.
+
+    Raises:
+        HaopError: there are no backups, or the service does not answer.
+    """
+    found = repository.parse_health(BackupService.of(cluster).run("health").splitlines())
+    if Offsite.name in cluster.project.spec.sidecars:
+        return found
+    return replace(found, copied=None, uncopied=None, uncopied_since=None, rival=None)  # left of an earlier store
+
+
+def contents(cluster: Cluster) -> Repository:
+    """What the repository has, also while the cluster is down or lost."""
+    service = BackupService.of(cluster, running=False)
+    is_running = cluster.runtime.state(Archive.name).state is State.RUNNING
+    with started(cluster, Archive.name):
+        return service.read(alone=not is_running)
+
+
+def offsite_contents(cluster: Cluster) -> Sequence[Line]:
+    """What the offsite store has, also while the cluster is down or lost."""
+    store = OffsiteStore.of(cluster)
+    with started(cluster, Offsite.name):
+        return store.lines()
+
+
+def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:
+    """Take a base backup; from PostgreSQL 17 on only what has changed since the last one, unless `full`.
+
+    Raises:
+        Refused: there is no repository, or its service does not run.
+        HaopError: it failed, with the reason.
+    """
+    service = BackupService.of(cluster)
+    with audited(cluster.project, "backup") as outcome, progress.step("take a backup"):
+        backup = repository.parse_backup(service.run("take", *(["full"] if full else [])).splitlines()[-1])
+        outcome.detail = f"{backup.id}, {backup.kibibytes // 1024} MiB"
+    return backup
+
+
+def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Sequence[str], Sequence[str]]:
+    """Read every byte of these backups, or of all, and every record of the WAL. Returns the IDs, and what is wrong."""
+    service, problems = BackupService.of(cluster, running=False), []
+    with started(cluster, Archive.name):
+        found = service.read(alone=True)
+        if not ids:
+            ids = [each.id for each in found.backups]
+            problems += [f"backup {name}: its file {name}.info is missing or damaged" for name in found.unreadable]
+        for name in ids:
+            with progress.step(f"verify backup {name}"):
+                try:
+                    service.run("verify", name)
+                except HaopError as error:
+                    problems.append(f"backup {name}: {error.message}")
+        present = {None, *(each.id for each in found.backups)}
+        orphans = (each for each in found.backups if each.id in ids and each.parent not in present)
+        problems += [f"backup {each.id}: its parent {each.parent} is missing" for each in orphans]
+        with progress.step("verify WAL"):
+            problems += [f"WAL: {problem}" for problem in _verify_wal(service, service.read(alone=True))]
+    return ids, problems
+
+
+def _verify_wal(service: BackupService, found: Repository) -> list[str]:
+    """Of the current history, and of those that restores have left. The service learns which segments are damaged."""
+    damaged: dict[str, str] = {}
+    problems, seen = list[str](), set[tuple[int, int]]()
+    for history in dict.fromkeys([found.history, *(found.history_of(each.left) for each in found.restores)]):
+        for whole in choice.stretches(found, history):
+            if rest := tuple(each for each in whole.segments if each not in seen):
+                problems += _read_all(service, found, history, _from(found, whole, rest[0][1]), damaged)
+            seen |= {*whole.segments}
+    with suppress(HaopError):  # the disk may be full
+        service.run("damaged", *damaged)
+    return [*damaged.values(), *dict.fromkeys(problems)]
+
+
+def _read_all(
+    service: BackupService, found: Repository, history: History, wal: Stretch, damaged: dict[str, str]
+) -> Iterator[str]:
+    """Read a stretch, also behind damage; adds to `damaged`, and yields what is missing at its end."""
+    last = wal.segments[-1][1]
+    while (scan := service.scan(wal.arguments())).damaged:
+        damaged[scan.damaged] = f"segment {scan.damaged} is damaged at {scan.end}"
+        number = next(number for key in wal.segments if found.name(*key) == scan.damaged for number in key[1:])
+        if number == last:
+            return
+        wal = _from(found, wal, number + 1)
+    needed = any(
+        history.has(each.timeline, each.end) and found.number(each.start) <= last + 1 and not found.is_alone(each)
+        for each in found.backups
+    )
+    if history == found.history and needed:
+        if wal.gap:
+            yield f"segment {wal.gap} is missing"
+        elif scan.end and (lost := choice.lost_end(found, wal, scan.end)):
+            yield lost
+
+
+def _from(found: Repository, wal: Stretch, number: int) -> Stretch:
+    segments = tuple(each for each in wal.segments if each[1] >= number)
+    return replace(wal, start=Lsn(number * found.segment_bytes), segments=segments)
+
+
+def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
+    """A warning if nothing is pruned because `keep` has the unit `m`."""
+    archive = spec.sidecars.get(Archive.name)
+    if not isinstance(archive, Archive) or not (count := archive.ambiguous_keep):
+        return ()
+    return (
+        Finding(
+            code="backup-keep-ambiguous", severity=Severity.WARNING,
+            message=f'backup.keep = "{count}m" can mean {count} minutes or {count} months: no backup is pruned',
+            hint=f'write "{count}min" for minutes or "{count}mo" for months in haop.toml, then: haop up --yes',
+        ),
+    )  # fmt: skip
+
+
+def prune(service: BackupService, confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:
+    """Remove the backups that are older than `keep` and not needed, and the WAL before the rest. Returns their ids."""
+    if doomed := service.run("prune", "doomed").split():
+        confirm(doomed)
+    with audited(service.cluster.project, "backup prune") as outcome:
+        removed = service.run("prune").split()
+        outcome.detail = ", ".join(removed) or "nothing"
+    return removed
+
+
+def mark(service: BackupService, name: str, *, kept: bool) -> None:
+    """Keep a backup for ever, or no longer."""
+    with audited(service.cluster.project, "backup keep" if kept else "backup unkeep") as outcome:
+        service.run("keep" if kept else "unkeep", name)
+        outcome.detail = name
+
+
+def restore_point(cluster: Cluster, name: str) -> str:
+    """Create a restore point; returns its position.
+
+    Raises:
+        NoPrimary: there is no primary.
+    """
+    service = BackupService.of(cluster)
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    with audited(cluster.project, "restore-point") as outcome:
+        with connected(primary.endpoint, cluster.accounts.admin) as link:
+            lsn = replication.restore_point(link, name)
+        service.run("point", name, str(lsn), str(primary.server.timeline))
+        outcome.detail = f"{name} at {lsn}"
+    return str(lsn)

@@ -1,0 +1,164 @@
+"""`haop copy`: a new project with the data of a moment, for staging or a rehearsal.
+
+Its `haop.toml` and `.env` never name the repository, the store or a pager: only this process knows them.
+"""
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from haop import rendering
+from haop.backup import folder as repository_folder
+from haop.backup.from_backup import note_of_new_cluster
+from haop.backup.offsite import OffsiteStore
+from haop.backup.origin import Origin, Request
+from haop.backup.recovery import Recovery
+from haop.backup.restore import restorable
+from haop.backup.service import BackupService
+from haop.clock import SYSTEM_CLOCK
+from haop.errors import HaopError, Refused
+from haop.operations import down, initialise, render
+from haop.operations.cluster import Cluster
+from haop.operations.initialise import Wishes
+from haop.progress import UNSEEN, Progress
+from haop.project import CONFIG, ENV, Project
+from haop.sidecars.backup import Archive
+from haop.sidecars.offsite import Offsite
+
+_ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
+
+
+def create(
+    source: Cluster, folder: Path, wishes: Wishes, request: Request, progress: Progress, *, offsite: bool
+) -> tuple[Cluster, Recovery]:
+    """Write the project, and give its first node the restored data; `haop up` then starts it.
+
+    Args:
+        source: whose backups are read.
+        folder: of the new project; empty or missing.
+        wishes: its name and its first port.
+        request: what to restore.
+        progress: reports each step.
+        offsite: read the store, even if the repository is on this machine.
+
+    Raises:
+        HaopError: it failed or was refused; nothing is left of the new project.
+    """
+    archive = BackupService.of(source, running=False).archive
+    if offsite or not repository_folder.has_backups(Path(archive.repository)):
+        if Offsite.name not in source.project.spec.sidecars and not offsite:
+            hint = "copy that folder to this machine, or add an [offsite] store"
+            raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
+        OffsiteStore.of(source)
+        offsite = True
+    with _new_project(source, folder, wishes) as cluster:
+        node = cluster.project.spec.nodes[0].name
+        try:
+            cluster.runtime.check(cluster.settings())
+        except Refused as error:  # its hint would name a haop.toml that is about to be deleted
+            raise Refused(error.message, hint="choose other ports with --first-port, or another --name") from error
+        reading = _from_store(source, cluster, progress) if offsite else _from_repository(source, cluster, progress)
+        with reading as origin:
+            recovery = origin.recovery(request)
+            recovery.beside(node, progress, "separate", note_of_new_cluster(recovery))
+        restorable(cluster).begin_again(node, node)
+        detail = f"{source.project.spec.name}: {recovery.choice.summary}"
+        cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
+    return cluster, recovery
+
+
+@contextmanager
+def _new_project(source: Cluster, folder: Path, wishes: Wishes) -> Iterator[Cluster]:
+    folder, existed = folder.resolve(), folder.exists()
+    if existed and (not folder.is_dir() or any(folder.iterdir())):
+        raise Refused(f"{folder} is not an empty folder", hint="name a new one; haop does not overwrite files")
+    if source.project.root in folder.parents:
+        raise Refused(f"{folder} is inside the project", hint="name a folder beside it, such as ../staging")
+    cluster = Cluster.of(initialise.write_project(folder, _files(source, folder, wishes)))
+    try:
+        yield cluster
+    except BaseException:
+        with suppress(HaopError):
+            down.down(cluster, UNSEEN, volumes=True, say=lambda _: None)
+        shutil.rmtree(folder, ignore_errors=True)
+        if existed:
+            folder.mkdir(exist_ok=True)
+        raise
+
+
+def _files(source: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
+    """Those of `haop init`, with what the data need of the source: version, image, database, roles, settings."""
+    old = source.project.spec
+    wishes = replace(wishes, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
+    spec = initialise.specification(folder, wishes, "compose" if old.in_containers else "local")
+    if spec.name == old.name:
+        raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
+    parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
+    if "pg_cron" in parameters.get("shared_preload_libraries", ""):
+        parameters["cron.launch_active_jobs"] = "off"
+    compose = replace(spec.compose, image=old.compose.image)
+    files = rendering.project(
+        replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose, sidecars={})
+    )
+    for key in _ROLES:
+        line = f"{key}='{source.secrets.values[key]}'"
+        files[ENV] = re.sub(rf"(?m)^{key}=.*", lambda _, line=line: line, files[ENV])  # type: ignore[misc]
+    if old.local.user:
+        files[CONFIG] = files[CONFIG].replace('# user = "postgres"', f'user = "{old.local.user}"')
+    return files
+
+
+def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsite) -> Cluster:
+    """The copy as if its `haop.toml` had these tables, and its `.env` the keys of the store."""
+    spec = replace(cluster.project.spec, sidecars={each.name: each for each in sidecars})
+    keys = {key: value for key, value in source.secrets.values.items() if key in Offsite.keys}
+    secrets = replace(cluster.secrets, values={**cluster.secrets.values, **keys})
+    return Cluster.of(Project(cluster.project.root, spec), secrets=secrets)
+
+
+@contextmanager
+def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
+    """No service is started: the script runs apart, where containers have the repository read-only."""
+    reader = _with_sidecars(source, cluster, BackupService.of(source, running=False).archive)
+    render.write(cluster.project, {**cluster.stack(), "backup.sh": reader.stack()["backup.sh"]})
+    cluster.runtime.create(cluster.services(), progress.step)
+    try:
+        yield Origin(replace(BackupService.of(reader, running=False), apart=True), None, progress)
+    finally:
+        _forget(reader)
+
+
+@contextmanager
+def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
+    """Into a temporary repository. It stays marked as being fetched, so the service uploads nothing from there."""
+    offsite, place = source.project.spec.sidecars[Offsite.name], cluster.project.state / "fetched"
+    assert isinstance(offsite, Offsite)
+    place.mkdir(parents=True)
+    reader = _with_sidecars(source, cluster, Archive(repository=str(place), times=(), keep_seconds=None), offsite)
+    render.write(reader.project, reader.stack())
+    services, store = reader.services(), OffsiteStore.of(reader)
+    try:
+        reader.runtime.create(services, progress.step)
+        reader.runtime.start(services[Archive.name])
+        service = BackupService.of(reader)
+        service.read(alone=True)  # it has taken the folder over
+        reader.runtime.start(store.service)
+        yield Origin(service, store, progress)
+    finally:
+        with suppress(HaopError):
+            reader.runtime.stop(Archive.name)
+            store.discard()
+        _forget(reader)
+        shutil.rmtree(place, ignore_errors=True)
+
+
+def _forget(reader: Cluster) -> None:
+    """Remove the services, their scripts and their secrets."""
+    for name, sidecar in reader.project.spec.sidecars.items():
+        reader.runtime.remove(name)
+        shutil.rmtree(reader.project.state / "secrets" / name, ignore_errors=True)
+        for script in sidecar.templates:
+            (reader.project.stack / script).unlink(missing_ok=True)

@@ -1,0 +1,353 @@
+"""What a repository has, as `backup.sh state` prints it; `offsite.sh list` prints the same of a store. Pure."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from haop.backup.history import History, Restore
+from haop.model.lsn import Lsn
+
+FORMAT = 3
+_ID = "%Y%m%dT%H%M%SZ"
+_SEGMENT = re.compile(
+    r"(wal|abandoned/\w+Z)/([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(\.partial)?(\.zst|\.gz|\.damaged)?"
+)
+_SECOND = timedelta(seconds=1)  # the time of a file is known to the second
+_SEGMENT_SIZES = {str(2**power) for power in range(20, 31)}
+_OF_BACKUP = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
+_ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """A base backup: a copy of the data directory, or what has changed since its parent."""
+
+    id: str  # when it began, UTC
+    parent: str | None
+    timeline: int
+    start: Lsn  # recovery needs the WAL from here
+    end: Lsn  # and at least until there
+    kibibytes: int  # of its data
+    ended: datetime
+    stored_bytes: int | None = None  # None: it is not compressed
+    kept: bool = False  # never removed
+    drilled: bool = False  # the last that a drill has restored: not removed either
+    sound: bool = True  # no damage is known of it or its parents
+
+    @property
+    def at(self) -> datetime:
+        """When it began."""
+        return _begun(self.id)
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    """A file of WAL."""
+
+    whole: bool
+    written: datetime
+    aside: bool = False  # in `abandoned/`
+
+
+@dataclass(frozen=True, slots=True)
+class Point:
+    """A restore point."""
+
+    name: str
+    lsn: Lsn
+    at: datetime
+    timeline: int
+
+
+@dataclass(frozen=True, slots=True)
+class Range:
+    """The moments that can be restored with WAL that has no gap, and its backups."""
+
+    begin: datetime
+    end: datetime
+    backups: tuple[Backup, ...]
+
+    def __str__(self) -> str:
+        begin = self.begin + timedelta(microseconds=999_999)  # the printed second has to be possible
+        return f"{local_time(begin)} to {local_time(max(begin, self.end))}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Health:
+    """What `backup.sh health` prints."""
+
+    current: datetime | None = None  # all WAL until then is there
+    received: tuple[int, Lsn] | None = None  # the primary's timeline and position at that moment
+    complete: bool = False  # that moment is now
+    restorable: bool = True  # whether a backup leads to the present
+    newest: datetime | None = None  # when the newest of these was begun
+    anew: bool = False  # begun less than a week ago, although the cluster had an archive
+    copied: datetime | None = None  # all that was there then is also in the offsite store
+    elsewhere: str = ""  # the newest backup there
+    uncopied: str | None = None  # why a later copy has failed
+    uncopied_since: datetime | None = None
+    untried: str | None = None  # why the last test has failed
+    failed: str | None = None  # why the last scheduled backup has failed
+    free_bytes: int | None = None  # of the disk
+    free_share: float | None = None
+    conflict: str | None = None  # why this cluster must not write to the repository
+    displaced: tuple[str, ...] = ()  # clusters that have written to it, and whose files were put apart
+    rival: tuple[datetime, str] | None = None  # when another cluster last wrote to the offsite store, and its line
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Repository:
+    """Backups, WAL and the histories that lead through it."""
+
+    backups: tuple[Backup, ...] = ()  # the oldest first
+    unreadable: tuple[str, ...] = ()  # backups without a readable .info
+    segments: Mapping[tuple[int, int], Segment] = field(default_factory=dict)  # by timeline and number
+    damaged: frozenset[str] = frozenset()  # names of segments, as `haop backup verify` has found them
+    histories: Mapping[int, History] = field(default_factory=dict)
+    restores: tuple[Restore, ...] = ()  # the oldest first
+    points: tuple[Point, ...] = ()
+    timeline: int = 1  # of the cluster that wrote last
+    highest: int = 1  # no new timeline may get this number or a lower one
+    segment_bytes: int = 2**24
+    health: Health = field(default_factory=Health)
+    place: str = ""  # its folder
+    format: int = FORMAT  # of the script's output
+    empty: bool = False  # or still being filled from the offsite store
+    receiving: bool = False  # a running cluster writes to it
+
+    @property
+    def history(self) -> History:
+        """That of the newest timeline; if its history file is lost, that of the last one before it."""
+        return self.history_of(self.timeline)
+
+    def history_of(self, timeline: int) -> History:
+        """That of a timeline; if its history file is lost, that of the last one before it."""
+        known = max((each for each in self.histories if each <= timeline), default=None)
+        return self.histories[known] if known else History(1)
+
+    def number(self, lsn: Lsn) -> int:
+        """The number of the segment that has this position."""
+        return lsn.position // self.segment_bytes
+
+    def name(self, timeline: int, number: int) -> str:
+        """The name of a segment's file."""
+        return Lsn(number * self.segment_bytes).segment(timeline, self.segment_bytes)
+
+    def numbers(self, history: History) -> list[int]:
+        """The segments of a history that are there, in order."""
+        size = self.segment_bytes
+        return sorted(number for timeline, number in self.segments if history.timeline_of(number, size) == timeline)
+
+    @property
+    def last_segment(self) -> tuple[Lsn, datetime | None]:
+        """Where the last segment of the current history begins, and until when the archive is known to be complete."""
+        number = max(self.numbers(self.history), default=0)
+        last = self.segments.get((self.history.timeline_of(number, self.segment_bytes), number))
+        known = filter(None, (last.written + _SECOND if last else None, self.health.current))
+        return Lsn(number * self.segment_bytes), max(known, default=None)
+
+    def chain(self, backup: Backup) -> list[str]:
+        """The IDs of a backup and of its parents."""
+        parent = next((each for each in self.backups if each.id == backup.parent), None)
+        return [*(self.chain(parent) if parent else ()), backup.id]
+
+    def is_usable(self, backup: Backup) -> bool:
+        """Whether it is undamaged and belongs to the current history."""
+        return backup.sound and self.history.has(backup.timeline, backup.end)
+
+    def is_alone(self, backup: Backup) -> bool:
+        """Whether it has outlived the WAL after it, because it or one of its children is kept."""
+        history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
+        numbers, last = self.numbers(history), self.number(backup.end)
+        kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled)
+        return kept and last + 1 not in numbers and any(number > last for number in numbers)
+
+    @property
+    def ranges(self) -> tuple[Range, ...]:
+        """What can be restored, the oldest first."""
+        found, stretches = [], [*self._stretches()]
+        for first, last in stretches:
+            usable = tuple(
+                each
+                for each in self.backups
+                if self.is_usable(each) and first <= self.number(each.start) and self.number(each.end) <= last
+            )
+            if not usable or self.is_alone(usable[0]):
+                continue
+            end = self.segments[self.history.timeline_of(last, self.segment_bytes), last].written
+            if last == self.numbers(self.history)[-1] and self.health.current:
+                end = max(end, self.health.current)
+            found.append(Range(usable[0].ended, max(end, usable[0].ended), usable))
+        return tuple(found)
+
+    def _stretches(self) -> Iterator[tuple[int, int]]:
+        """The first and the last segment of each stretch of the current history without a gap or known damage."""
+        history, first, last, goes_on = self.history, None, 0, False
+        for number in self.numbers(history):
+            timeline = history.timeline_of(number, self.segment_bytes)
+            if first is not None and not (goes_on and number == last + 1):
+                yield first, last
+                first = None
+            if self.name(timeline, number) in self.damaged:
+                goes_on = False
+            else:
+                first, last = number if first is None else first, number
+                goes_on = self.segments[timeline, number].whole
+        if first is not None:
+            yield first, last
+
+
+def parse(lines: Iterable[str]) -> Repository:
+    """Read what the script prints. A damaged line counts as one that is missing: the files are not to be trusted."""
+    lines = [*lines]
+    texts: dict[str, list[str]] = defaultdict(list)
+    files: list[tuple[str, int, datetime]] = []
+    values: dict[str, Any] = {"format": 2}
+    for line in lines:
+        with suppress(ValueError):
+            match line.split(" ", 2):
+                case ["text", path, *text]:
+                    texts[path] += text
+                case ["file", path, rest]:
+                    length, written = rest.split()
+                    files.append((path, int(length), _moment(written)))
+                case ["format", number]:
+                    values["format"] = int(number)
+                case ["place", *words]:
+                    values["place"] = " ".join(words)
+                case ["empty" | "receiving" as name, _]:
+                    values[name] = True
+    size = next((int(text) for text in reversed(texts["segment_size"]) if text in _SEGMENT_SIZES), 2**24)
+    segments, histories = _segments(files, size), _histories(texts)
+    backups, unreadable = _backups(texts, files, histories.values())
+    restored = [each for each in histories.values() if each.restore]
+    restores = [*_undone(texts["undone"]), *(each.restore for each in restored if each.restore)]
+    current = [timeline for (timeline, _), each in segments.items() if not each.aside]
+    return Repository(
+        backups=backups, unreadable=unreadable, segments=segments, damaged=frozenset(texts["damaged"]),
+        histories=histories, points=tuple(_points(texts["points"])), segment_bytes=size, health=parse_health(lines),
+        restores=tuple(sorted(restores, key=lambda each: each.at)),
+        timeline=max([1, *(each.timeline for each in restored), *current]),
+        highest=max([1, *histories, *(timeline for timeline, _ in segments)]), **values,
+    )  # fmt: skip
+
+
+def parse_health(lines: Iterable[str]) -> Health:
+    """Read the lines of `backup.sh health`; others are ignored."""
+    values: dict[str, Any] = {}
+    for line in lines:
+        with suppress(ValueError):
+            match line.split():
+                case ["current", at, timeline, lsn]:
+                    values |= {"current": _moment(at), "received": (int(timeline), Lsn.parse(lsn))}
+                case ["current" | "copied" as name, at]:
+                    values[name] = _moment(at)
+                case ["free", free, total]:
+                    values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
+                case ["restorable", *backup]:
+                    values |= {"restorable": bool(backup), "newest": _begun(backup[0]) if backup else None}
+                case ["anew" | "complete" as name, _]:
+                    values[name] = True
+                case ["uncopied", at, *words]:
+                    values |= {"uncopied": " ".join(words), "uncopied_since": _moment(at)}
+                case ["failed" | "untried" | "elsewhere" | "conflict" as name, *words]:
+                    values[name] = " ".join(words)
+                case ["displaced", name]:
+                    values["displaced"] = (*values.get("displaced", ()), name)
+                case ["rival", at, name]:
+                    values["rival"] = _moment(at), name
+    return Health(**values)
+
+
+def parse_backup(info: str) -> Backup:
+    """Read the line of an .info file; more words may follow.
+
+    Raises:
+        ValueError: it is damaged.
+    """
+    name, parent, timeline, start, end, size, ended = info.split()[:7]
+    _begun(name)
+    return Backup(
+        id=name, parent=None if parent == "-" else parent, timeline=int(timeline), start=Lsn.parse(start),
+        end=Lsn.parse(end), kibibytes=int(size), ended=_moment(ended),
+    )  # fmt: skip
+
+
+def local_time(moment: datetime) -> str:
+    """In the operator's time zone: at night nobody wants to calculate. `haop restore --to-time` accepts it."""
+    return moment.astimezone().isoformat(" ", "seconds")
+
+
+def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tuple[int, int], Segment]:
+    found: dict[tuple[int, int], Segment] = {}
+    for path, length, written in sorted(files, key=lambda file: file[2]):
+        if length and (match := _SEGMENT.fullmatch(path)):
+            key = int(match[2], 16), int(match[3], 16) * (2**32 // size) + int(match[4], 16)
+            new, old = Segment(not match[5], written, match[1] != "wal"), found.get(key)
+            if old is None or (not new.aside, new.whole) >= (not old.aside, old.whole):  # as the script prefers them
+                found[key] = new
+    return found
+
+
+def _histories(texts: Mapping[str, Sequence[str]]) -> dict[int, History]:
+    names = ((re.fullmatch(r"wal/([0-9A-F]{8})\.history", path), lines) for path, lines in texts.items())
+    parsed = (History.parse(int(name[1], 16), lines) for name, lines in names if name)
+    return {each.timeline: each for each in parsed if each}
+
+
+def _backups(
+    texts: Mapping[str, Sequence[str]], files: Sequence[tuple[str, int, datetime]], histories: Iterable[History]
+) -> tuple[tuple[Backup, ...], tuple[str, ...]]:
+    """Those that have files, and the IDs of those whose .info is missing or damaged."""
+    contents: dict[str, dict[str, int]] = defaultdict(dict)
+    for path, size, _ in files:
+        if match := _OF_BACKUP.fullmatch(path):
+            contents[match[1]][match[2]] = size
+    forks = {(str(fork.timeline), fork.at) for history in histories for fork in history.forks}
+    found: dict[str, Backup] = {}
+    for name, sizes in sorted(contents.items()):
+        with suppress(ValueError):
+            backup = parse_backup(" ".join(texts.get(f"backups/{name}.info", ())))
+            # Format 2 has this mark also for a backup whose history a restore has left; it is sound.
+            mark = texts.get(f"backups/{name}.unusable")
+            left = _ENDS_AT.match(" ".join(mark or ()))
+            unmarked = mark is None or (left is not None and (left[1], Lsn.parse(left[2])) in forks)
+            has_parent = backup.parent is None or (backup.parent in found and found[backup.parent].sound)
+            found[name] = replace(
+                backup, id=name, stored_bytes=None if "/PG_VERSION" in sizes else sum(sizes.values()),
+                kept=f"backups/{name}.keep" in texts, drilled=name in texts.get("drilled", ()),
+                sound=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
+            )  # fmt: skip
+    return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))
+
+
+def _points(lines: Sequence[str]) -> Iterator[Point]:
+    for line in lines:
+        with suppress(ValueError):
+            lsn, at, name, timeline = line.split()
+            yield Point(name, Lsn.parse(lsn), _moment(at), int(timeline))
+
+
+def _undone(lines: Sequence[str]) -> Iterator[Restore]:
+    for line in lines:
+        with suppress(ValueError):
+            _, until, timeline = line.split()
+            yield Restore(_moment(until), int(timeline))
+
+
+def _begun(backup: str) -> datetime:
+    return datetime.strptime(backup, _ID).replace(tzinfo=UTC)
+
+
+def _moment(text: str) -> datetime:
+    """Seconds since 1970, or a time in UTC as rclone prints it."""
+    if "T" in text:
+        return datetime.fromisoformat(text).replace(tzinfo=UTC)
+    try:
+        return datetime.fromtimestamp(float(text), UTC)
+    except (OverflowError, OSError) as error:
+        raise ValueError(text) from error

@@ -1,0 +1,203 @@
+# --- The service.
+
+copy() {
+    trap 'trap "" TERM; kill 0; exit 0' INT TERM
+    while :; do
+        again_and_again choose_line
+        again_and_again copy_backups &
+        again_and_again copy_wal
+        wait "$!"
+        rm -f "$state"/lost "$state"/wal* "$state"/backups* "$state/partial"
+    done &
+    wait
+}
+
+again_and_again() {  # what to do, each minute; ends when the line is lost
+    said='' failing=''
+    until [ -f "$state/lost" ]; do
+        begun=$(date +%s) pause=60
+        if [ ! "$said" ]; then failing=$begun; fi
+        if [ ! -f "$repository/system_identifier" ] || [ -f "$repository/fetching" ]; then  # no repository yet
+            pause=2
+        elif "$1" 2>"$state/$1.errors"; then
+            if [ "$said" ]; then say LOG "$1: works again"; fi
+            said=
+            if [ "$1" = copy_wal ]; then tell copied "$begun" || true; fi
+            rm -f "$repository/offsite.failed-$1"
+            if [ "$1" = choose_line ]; then rm -f "$repository/offsite.failed-require_own_store"; return; fi
+            if [ "$1" = copy_backups ] && [ -f "$state/soon" ]; then
+                rm "$state/soon"
+                pause=2
+            fi
+        else
+            reason=$(why "$state/$1.errors")
+            if [ "$reason" != "$said" ]; then say WARNING "$1: $reason"; fi
+            said=$reason
+            if [ "$(($(date +%s) - begun))" -gt 120 ]; then pause=600; fi  # not a large upload again and again
+            tell "failed-$1" "$failing $said" || true
+        fi
+        while [ "$pause" -gt 0 ] && [ ! -f "$state/lost" ]; do
+            sleep 2
+            pause=$((pause - 2))
+        done
+    done
+}
+
+tell() {  # the end of a file's name, a text: for `haop status`. No link in the folder, which is another user's, is followed
+    new=$repository/.offsite-$1
+    rm -f "$new"
+    (umask 022 && set -C && printf '%s\n' "$2" >"$new") && mv -fT "$new" "$repository/offsite.$1"
+}
+
+look() {  # wal or backups: once in six hours, what is in the store
+    if [ "$(find "$state/$1.seen" -mmin -360 2>/dev/null)" ]; then return; fi
+    # A backup without its .info is not complete.
+    listed --files-only "$here$1" >"$state/$1.all" && awk '
+        { found[$0] = 1 }
+        END { for (name in found) if (name !~ /[.]tar[.]gz$/ || substr(name, 1, length(name) - 7) ".info" in found) print name }
+    ' "$state/$1.all" >"$state/$1.new" && mv "$state/$1.new" "$state/$1" && touch "$state/$1.seen"
+}
+
+copy_wal() {
+    look wal || return 1
+    find "$repository/wal" -maxdepth 1 -type f -size +0 -name '[0-9A-F]*' ! -name '*.partial*' ! -name '*.damaged' |
+        sed -E 's|.*/||; s/[.](zst|gz)$//' | sort -u >"$state/wal.here"
+    if [ -z "$(without_stored <"$state/wal.here")" ] && [ "$(find "$state/partial" -mmin -5 2>/dev/null)" ] &&
+        [ ! -f "$repository/offsite.restored" ] && [ ! -f "$repository/offsite.aside" ] && [ ! -f "$repository/offsite.going" ]; then return; fi
+    keep_line && set_aside || return 1
+    without_stored <"$state/wal.here" >"$state/wal.due"
+    left=$(wc -l <"$state/wal.due")
+    while read -r name; do
+        upload_wal "$name" || return 1
+        left=$((left - 1))
+        if [ "$((left % 20))" -eq 19 ]; then tell failed-copy_wal "$failing $left WAL files are left to copy"; fi
+        rclone deletefile "${here}wal/$name.partial.gz" </dev/null 2>/dev/null || true
+    done <"$state/wal.due"
+    if [ -z "$(find "$state/partial" -mmin -5 2>/dev/null)" ]; then copy_partial && notice_rivals; fi
+}
+
+without_stored() {  # prints the names of the input that the store does not have in any form
+    awk -v list="$state/wal" 'BEGIN { while ((getline name < list) > 0) known[name] = 1 } !($0 ".gz" in known || $0 ".zst" in known)'
+}
+
+upload_wal() {  # a name without compression; the file may be compressed or set aside meanwhile
+    file=$repository/wal/$1
+    for form in .zst .gz '' .zst .gz; do
+        if [ "$form" ]; then cp "$file$form" "$state/wal.file"; else gzip -1 -c "$file" >"$state/wal.file"; fi 2>/dev/null || continue
+        upload "$state/wal.file" "${here}wal/$1${form:-.gz}" && echo "$1${form:-.gz}" >>"$state/wal"
+        return
+    done
+    if [ -e "$file" ] || [ -e "$file.zst" ] || [ -e "$file.gz" ]; then
+        echo "ERROR : $file cannot be read" >&2
+        return 1
+    fi
+}
+
+copy_partial() {  # the newest segment is still being written: every five minutes
+    find "$repository/wal" -maxdepth 1 -name '0*.partial*' -size +0 -exec stat -c '%n %Y' {} + 2>/dev/null |
+        sed 's|.*/||; s/[.]gz / /' >"$state/partial.new"
+    while read -r name time; do
+        if ! grep -qxF "$name $time" "$state/partial" 2>/dev/null; then upload_wal "$name" || return 1; fi
+    done <"$state/partial.new"
+    mv "$state/partial.new" "$state/partial"
+}
+
+# What backup.sh has set aside is set aside here, too. A restore may still go along it.
+set_aside() {
+    going=$repository/offsite.going
+    if [ ! -f "$going" ] && [ -f "$repository/offsite.aside" ]; then
+        mv "$repository/offsite.aside" "$going"
+        sleep 1  # who is writing to it ends
+    fi
+    if [ ! -f "$going" ] && [ -f "$state/wal.abandoned" ]; then return; fi
+    if [ -d "$repository/abandoned" ]; then
+        rclone copy "$repository/abandoned" "${here}abandoned" --include '/*/[0-9A-F]*' </dev/null || return 1
+    fi
+    : >"$state/wal.abandoned"
+    sed -n 's|^\([0-9A-F]\{24\}\)[A-Za-z.]*$|\1|p' "$going" 2>/dev/null >"$state/wal.aside" || true
+    while read -r segment; do
+        grep "^$segment" "$state/wal" | sort -u | while read -r name; do
+            rclone deletefile "${here}wal/$name" </dev/null || true  # a careful operator's key may not delete
+        done
+        sed -i "/^$segment/d" "$state/wal"
+    done <"$state/wal.aside"
+    rm -f "$going" "$state/partial"
+}
+
+# Once in six hours: what backup.sh has removed, but nothing younger than HAOP_KEEP. Who empties the repository does not empty
+# the store.
+remove() {
+    if [ -z "$HAOP_KEEP" ]; then return; fi
+    if [ "$(find "$state/remove" -mmin -360 2>/dev/null)" ]; then return; fi
+    : >"$state/remove"
+    sed -n 's|^\([A-Za-z0-9./_]*\)$|/\1|p' "$repository/offsite.removed" 2>/dev/null | sed 's/[.]gz$/.{gz,zst}/' >"$state/removing"
+    if [ -s "$state/removing" ]; then
+        rclone delete "$here" --use-server-modtime --min-age "${HAOP_KEEP}s" --include-from "$state/removing" || return 1
+    fi
+    # HAOP_KEEP is half of the time for which the repository has it; longer if a kept backup needs it. There may be none.
+    find "$repository/abandoned" -type f 2>/dev/null | sed -n 's|.*/\([0-9A-F]\{24\}\)[^/]*$|\1*|p' >"$state/needed"
+    rclone delete "${here}abandoned" --use-server-modtime --min-age "$((2 * HAOP_KEEP))s" --exclude-from "$state/needed" 2>/dev/null || true
+}
+
+# Without its WAL until the end, a backup cannot be restored. Perhaps that is in a partial segment, which was copied later.
+has_wal() {  # timeline, LSN, seconds since 1970
+    size=$(tr -cd 0-9 <"$repository/segment_size")
+    size=${size:-16777216}
+    last=$(segment_name "$1" "$(position "$2")")
+    grep -qsE "^${last}[.](gz|zst)\$" "$state/wal" ||
+        { grep -qs "^${last}[.]partial" "$state/partial" && [ "$(stat -c %Y "$state/partial")" -gt "${3%.*}" ]; }
+}
+
+copy_backups() {
+    if ! remove; then say WARNING 'what the schedule has removed here stays in the store: may the key delete?'; fi
+    look backups || return 1
+    for info in "$repository"/backups/*.info; do
+        id=${info##*/} id=${id%.info}
+        case $id in *[!0-9TZ]*) continue ;; esac
+        if [ -f "$info" ] && [ -d "$repository/backups/$id" ]; then copy_backup || return 1; fi
+    done
+    rclone copy "$repository" "$here" --max-depth 1 --include '/{README.txt,segment_size,points,undone,drilled}' || return 1
+    tell backups "$(sed -n 's/[.]info$//p' "$state/backups" | sort | tail -n 1)"
+}
+
+copy_backup() {
+    folder=$repository/backups/$id
+    if grep -qs ' ends at ' "$folder.unusable"; then  # its WAL was lost; damage is only here
+        if grep -qxF "$id.info" "$state/backups"; then
+            rclone deletefile "${here}backups/$id.info" && sed -i "/^${id}[.]info\$/d" "$state/backups" || return 1
+        fi
+        return
+    fi
+    for mark in keep left; do
+        if [ -f "$folder.$mark" ] && ! grep -qxF "$id.$mark" "$state/backups"; then
+            echo "$mark" >"$state/backups.mark"
+            upload "$state/backups.mark" "${here}backups/$id.$mark" && echo "$id.$mark" >>"$state/backups" || return 1
+        fi
+    done
+    if [ -f "$folder.unusable" ] || grep -qxF "$id.info" "$state/backups"; then return; fi
+    read -r _ _ timeline _ end kib ended <<INFO
+$(head -n 1 "$info" | tr -cd '0-9A-Z/. \n-')
+INFO
+    if ! grep -qxF -e "$id.tar.gz" -e "$id/" "$state/backups"; then
+        say LOG "copy backup $id"
+        if [ -f "$folder/PG_VERSION" ]; then upload_plain; else rclone copy "$folder" "${here}backups/$id" --max-depth 1; fi || return 1
+        echo "$id/" >>"$state/backups"
+    fi
+    if [ ! -f "$folder.left" ] && ! has_wal "$timeline" "$end" "$ended"; then
+        touch "$state/soon"
+        return
+    fi
+    upload "$info" "${here}backups/$id.info" && echo "$id.info" >>"$state/backups" || return 1
+    say LOG "copied backup $id"
+}
+
+upload_plain() {
+    rm -f "$state/whole"
+    # At most 10,000 parts.
+    { tar -C "$repository/backups" -cz "$id" && touch "$state/whole"; } |
+        rclone rcat --s3-chunk-size "$(awk -v kib="$kib" 'BEGIN { print int(kib / 1024 / 9000) + 16 }')M" "${here}backups/$id.tar.gz" || return 1
+    if [ ! -f "$state/whole" ]; then
+        echo "ERROR : backup $id cannot be read" >&2
+        return 1
+    fi
+}

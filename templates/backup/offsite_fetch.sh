@@ -1,0 +1,156 @@
+# --- Reading the store. Of a bucket with versions that includes what was deleted: an intruder cannot destroy what object lock keeps.
+
+beside_service() {
+    alive
+    state=$(mktemp -d /tmp/haop.XXXXXX)
+    trap 'kill "$ticker"; rm -rf "$state"' EXIT
+}
+
+fail() { refuse "the offsite store cannot be read: $(why "$state/errors")"; }
+
+# Writes $state/objects, a line for each file: its name, the object that has it, its size, and when it was stored (UTC). The
+# object is the current one; if that was deleted, the newest version, whose name has its time.
+find_objects() {
+    set -- --files-only --recursive --use-server-modtime --format pst --separator ' ' closed:
+    export RCLONE_CONFIG_STORE_VERSIONS=true
+    if [ "${HAOP_SFTP:-}" ] || ! TZ=UTC listed "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
+        unset RCLONE_CONFIG_STORE_VERSIONS
+        TZ=UTC listed "$@" >"$state/all" 2>"$state/errors" || fail
+    fi
+    grep -E '^[A-Za-z0-9][A-Za-z0-9._/-]* [0-9]+ ' "$state/all" | awk '
+        $1 ~ /[.][.]|[.]part$/ { next }
+        {
+            name = $1
+            rank = sub(/-v[0-9]+-[0-9]+-[0-9]+-[0-9]+-[0-9]+/, "", name) ? $1 : "~"
+            if (rank > best[name]) { best[name] = rank; found[name] = $1 " " $2 " " $3 "T" $4 }
+        }
+        END {
+            # WAL that was deleted because it was set aside is in abandoned/, and may be longer there.
+            for (name in found) { key = name; if (sub(/abandoned\/[0-9T]*Z\//, "wal/", key)) { sub(/[.].*/, "", key); aside[key] = 1 } }
+            for (name in found) { key = name; sub(/[.].*/, "", key); if (best[name] == "~" || !(key in aside)) print name, found[name] }
+        }' | sort >"$state/objects"
+}
+
+download() {  # lines of $state/objects, from the input; a folder, in which the files get their names
+    cat >"$state/wanted"
+    cut -d ' ' -f 2 "$state/wanted" >"$state/sources"
+    mkdir -p "$1"
+    if [ ! -s "$state/sources" ]; then return; fi
+    rclone copy closed: "$1" --files-from-raw "$state/sources" </dev/null 2>"$state/errors" || fail
+    while read -r name object _; do
+        if [ ! -f "$1/$object" ]; then
+            case $name in *.partial.gz) continue ;; esac  # see fetch
+            refuse "the offsite store lists $object, and does not give it"
+        fi
+        if [ "$name" != "$object" ]; then mv "$1/$object" "$1/$name"; fi
+        case $name in *.history.gz) gunzip -f "$1/$name" ;; esac
+    done <"$state/wanted"
+}
+
+small='(^|/)(writer|points|undone|drilled|segment_size|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
+
+of_line() {  # its name: its lines of $state/objects. Sets prefix
+    if [ "$1" = original ]; then prefix=; else prefix=lines/$1/; fi
+    awk -v prefix="$prefix" 'prefix ? index($1, prefix) == 1 : $1 !~ /^lines\//' "$state/objects"
+}
+
+list() {  # for each line what `backup.sh state` prints of a repository
+    find_objects
+    awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/objects" | download "$state/small"
+    for each in original $(sed -n 's|^lines/\([^/]*\)/.*|\1|p' "$state/objects" | uniq); do
+        of_line "$each" >"$state/line"
+        echo "line $each $(words 2>/dev/null <"$state/small/${prefix}writer" | cut -d ' ' -f 2,3)"
+        catalogue "$state/small${prefix:+/${prefix%/}}"
+        awk -v prefix="$prefix" '{ print "file", substr($1, length(prefix) + 1), $3, $4 }' "$state/line"
+    done
+}
+
+# Copies from a line the small files, these backups, and the WAL from a segment on, with all of later timelines.
+fetch() {  # line, the name of a segment, IDs
+    each=$1 from=$2
+    shift 2
+    begin_fetching
+    for _ in 1 2; do  # a cluster that still runs may have replaced a partial segment by the whole one meanwhile
+        find_objects
+        { missing first " $* "; grep '^system_identifier ' "$state/objects" || true; } >"$state/missing"
+        fetch_missing
+    done
+}
+
+# What `fetch` has left out; of the deleted files only those of about twice the time for which backups are kept.
+fetch_rest() {  # line, that segment
+    each=$1 from=$2
+    find_objects
+    missing rest >"$state/missing"
+    fetch_missing
+}
+
+missing() {  # first or rest, IDs with spaces: the lines of $state/objects for that part which are not here yet
+    of_line "$each" >"$state/line"
+    since=0
+    if [ "$HAOP_KEEP" ]; then since=$(date -u -d "@$(($(date +%s) - 4 * HAOP_KEEP))" +%Y-%m-%dT%H:%M:%S 2>/dev/null || echo 0); fi
+    awk -v prefix="$prefix" -v small="$small" -v from="$from" -v wanted="$1" -v ids="${2:-}" -v since="$since" '
+        NR == FNR { stored[$1] = 1; next }
+        { path = substr($1, length(prefix) + 1); count = split(path, part, "/"); name = part[count]; whole = $1 }
+        path ~ small { if (wanted == "first" && name != "writer") print path, $0; next }
+        count < 2 || (sub(/[.]partial[.]gz$/, "", whole) && (whole ".gz" in stored || whole ".zst" in stored)) { next }
+        part[1] == "backups" { first = index(ids, " " substr(part[2], 1, 16) " ") }
+        part[1] != "backups" { first = substr(name, 9, 16) "" >= substr(from, 9) || substr(name, 1, 8) "" > substr(from, 1, 8) }
+        wanted == "first" ? first : !first && ($1 == $2 || $4 > since) { print path, $0 }
+    ' "$state/line" "$state/line" | while read -r path rest; do if ! is_here "$path"; then echo "$rest"; fi; done
+}
+
+fetch_missing() {
+    needed=$(awk '{ sum += $3 } END { printf "%.0f", sum / 1024 }' "$state/missing")
+    free=$(df -Pk "$repository" | awk 'NR == 2 { print $4 }')
+    if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
+    rm -rf "$repository/.fetch"
+    download "$repository/.fetch" <"$state/missing"
+    put_in_place "$repository/.fetch${prefix:+/${prefix%/}}"
+    if [ -f "$repository/.fetch/system_identifier" ]; then mv -f "$repository/.fetch/system_identifier" "$repository/"; fi
+    rm -rf "$repository/.fetch"
+}
+
+begin_fetching() {  # until it is complete, no new cluster may begin here
+    if [ "$(cat "$repository/fetching" 2>/dev/null)" = "$each" ]; then return; fi
+    discard
+    (umask 022 && set -C && echo "$each" >"$repository/fetching")
+}
+
+is_here() {  # a path of the repository, in any form
+    plain=${1%.zst} plain=${plain%.gz}
+    case $1 in
+        *.partial.gz) return 1 ;;  # it may have grown
+        backups/*.tar.gz | backups/*/*) plain=${1#backups/} && [ -d "$repository/backups/${plain%%[./]*}" ] ;;
+        */*) [ -e "$repository/$plain" ] || [ -e "$repository/$plain.zst" ] || [ -e "$repository/$plain.gz" ] ;;
+        *) return 1 ;;
+    esac
+}
+
+put_in_place() {  # a folder with what was downloaded; a backup appears whole
+    mkdir -p "$1/backups" "$1/wal" "$1/abandoned"
+    for archive in "$1"/backups/*.tar.gz; do
+        if [ ! -f "$archive" ]; then continue; fi
+        tar -C "$1/backups" -xzf "$archive" || true  # a restore finds what is missing, and takes an older backup
+        rm "$archive"
+    done
+    owner=$(stat -c %u:%g "$repository")
+    if [ "$(id -u)" = 0 ]; then chown -Rh "$owner" "$repository/.fetch"; fi
+    for folder in "$1/backups" "$1/wal" "$1/abandoned" "$1"/abandoned/*; do
+        place=$repository/${folder#"$1"/}
+        if [ -d "$folder" ] && [ ! -d "$place" ]; then mv "$folder" "$place"; fi
+    done
+    for file in "$1"/backups/* "$1"/wal/* "$1"/abandoned/*/* "$1"/*; do
+        place=$repository/${file#"$1"/}
+        if [ -e "$file" ] && [ ! -d "$place" ] && [ "${file##*/}" != lines ]; then mv -f "$file" "$place"; fi
+    done
+    flush "$repository"
+}
+
+discard() {
+    if [ ! -f "$repository/fetching" ] && [ "$(find "$repository/wal" "$repository/backups" -type f 2>/dev/null | head -n 1)" ]; then
+        refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
+    fi
+    cd "$repository"
+    rm -rf backups wal abandoned points undone drilled damaged segment_size system_identifier README.txt .fetch fetching
+}

@@ -1,0 +1,80 @@
+# --- Removing what is too old.
+
+# Each backup, the youngest first, with what becomes of it:
+#   window   it stays with all WAL after it: those of the last HAOP_KEEP seconds and the last one before, so that every moment
+#            since then can be restored; the HAOP_MINIMUM newest; and the parents of these
+#   alone    it stays with the WAL that makes it consistent: an operator keeps it, or it is the last that a drill has restored,
+#            or it is the parent of such a one
+#   doomed   it goes
+retention() {
+    listing | awk -v since="$(ago "$HAOP_KEEP")" -v minimum="$HAOP_MINIMUM" -v drilled="$(cat "$repository/drilled" 2>/dev/null)" '
+        { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
+        $1 > since { window[$1] = 1 }
+        $8 == "kept" || $1 == drilled { alone[$1] = 1 }
+        $1 <= since && $9 == "yes" { before = $1 }
+        END {
+            window[before] = 1
+            for (at = NR; at && count < minimum; at--) if (usable[id[at]]) { window[id[at]] = 1; count++ }
+            for (at = NR; at; at--) {
+                if (window[id[at]]) window[parent[id[at]]] = 1; else if (alone[id[at]]) alone[parent[id[at]]] = 1
+                print id[at], window[id[at]] ? "window" : alone[id[at]] ? "alone" : "doomed", wal[id[at]]
+            }
+        }'
+}
+
+doomed() { retention | awk '$2 == "doomed" { print $1 }'; }
+
+prune() {
+    if [ -z "$HAOP_KEEP" ]; then return; fi
+    if [ "${1:-}" = doomed ]; then doomed; return; fi
+    require_writer
+    alone || refuse 'another backup is running, or backups are being removed'
+    exec 8<"$backups"
+    if type flock >/dev/null 2>&1 && ! flock -n 8; then refuse 'a restore is reading the backups'; fi
+    fates=$(retention)
+    printf '%s\n' "$fates" | while read -r id fate _; do  # none loses its parent before it goes
+        if [ "$fate" != doomed ]; then continue; fi
+        mv "$backups/$id" "$backups/.$id"
+        rm -rf "$backups/$id".* "$backups/.$id"
+        for name in .info .left .keep .tar.gz /base.tar.gz /backup_manifest /checksums; do tell_copier removed "backups/$id$name"; done
+        echo "$id"
+    done
+    prune_wal
+    if [ -f "$repository/points" ]; then
+        awk -v since="$(listing | awk -v oldest="$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')" '$1 == oldest { print $7 }')" \
+            '$2 >= since + 0' "$repository/points" | put "$repository/points" || true
+    fi
+    if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | put "$repository/offsite.removed" || true; fi
+    prune_abandoned
+}
+
+prune_wal() {  # before the window, but for what the backups that stay alone need
+    segment_size
+    { printf '%s\n' "$fates"; wal_files; } | awk -v size="$size" "$position_of"'
+        $2 == "window" && (first == "" || position($3) < first) { first = position($3) }
+        $2 == "alone" { from[++count] = position($3); until[count] = position($4) }
+        NF == 1 && first != "" {
+            begins = number(substr($1, 9, 8)) * 4294967296 + number(substr($1, 17, 8)) * size
+            if (begins + size > first) next
+            for (at = 1; at <= count; at++) if (begins + size > from[at] && begins <= until[at]) next
+            print
+        }' | while read -r name; do
+        rm -f "$wal/$name"
+        name=${name%.zst}
+        tell_copier removed "wal/${name%.gz}.gz"
+    done
+}
+
+prune_abandoned() {  # but for what a kept backup of an abandoned history needs
+    needed=$(printf '%s\n' "$fates" | while read -r id fate begins ends; do
+        if [ "$fate" != alone ] || [ ! -e "$backups/$id.left" ]; then continue; fi
+        echo "$(segment_name 0 "$(position "$begins")") $(segment_name 0 "$(position "$ends")")"
+    done)
+    find "$repository/abandoned" -mindepth 1 -maxdepth 1 -mtime "+$((HAOP_KEEP / 86400))" 2>/dev/null | while read -r folder; do
+        { printf '%s\n' "$needed"; find "$folder" -type f; } | awk -F / '
+            !/^\// { if (split($0, range, " ")) { from[++count] = substr(range[1], 9); until[count] = substr(range[2], 9) }; next }
+            { for (at = 1; at <= count; at++) if (substr($NF, 9, 16) "" >= from[at] && substr($NF, 9, 16) "" <= until[at]) next; print }' |
+            while read -r file; do rm -f "$file"; done
+        rmdir "$folder" 2>/dev/null || true
+    done
+}

@@ -1,0 +1,46 @@
+# --- README.txt of the repository.
+
+describe() {
+    echo "Backups of the PostgreSQL cluster \"$cluster\". To restore them you need only PostgreSQL $major, tar, and zstd or gzip."
+    cat <<'TEXT'
+
+  backups/ID/       a base backup: base.tar.zst or base.tar.gz, or a plain data directory; ID is when it began, in UTC
+  backups/ID.info   its second word is its parent: a backup with one has only what changed since then ("-": it is complete)
+  backups/ID.left   with this mark or ID.unusable, a backup does not lead to the present
+  wal/              the write-ahead log (WAL), most of it compressed
+  abandoned/        WAL that is not in the current history: what a restore has taken back, or a failover has lost
+
+Run these commands as the user who is to run the server, in an empty folder, with PostgreSQL's programs in PATH. Before, set R
+to the path of this folder, and IDS to a backup; if it has a parent, to all of its chain, the oldest first.
+
+    for id in $IDS; do
+        mkdir -m 700 "$id"
+        if [ -f "$R/backups/$id/base.tar.zst" ]; then zstd -dc "$R/backups/$id/base.tar.zst" | tar -x -C "$id"
+        elif [ -f "$R/backups/$id/base.tar.gz" ]; then tar -xzf "$R/backups/$id/base.tar.gz" -C "$id"
+        else cp -R "$R/backups/$id/." "$id"; fi
+        cp "$R/backups/$id/backup_manifest" "$id"
+        pg_verifybackup --no-parse-wal "$id"
+    done
+    if [ "$id" = "$IDS" ]; then mv "$id" data; else pg_combinebackup -o data $IDS; fi
+    ln -s "$R/wal" archive
+    rm -f data/standby.signal data/postgresql.auto.conf
+    touch data/recovery.signal
+    printf '%s scram-sha-256\n' 'local all all' 'host all all 127.0.0.1/32' >data/pg_hba.conf
+    cat >data/postgresql.conf <<'END'
+    hot_standby = off
+    max_prepared_transactions = 1000
+    recovery_target_action = 'promote'
+    restore_command = 'for f in ../archive/%f*; do case $f in *.zst) zstd -dc ;; *) gzip -dcf ;; esac <$f >%p && test -s %p; exit; done'
+    END
+
+To stop before the last transaction, add a line such as recovery_target_time = '2026-01-31 12:00:00+00' to data/postgresql.conf.
+Then start the server: postgres -D data. Its log says up to which transaction it has come: PostgreSQL takes damaged WAL for its
+end. "cannot open" there is no error. If it misses a folder, the program that copied R has left out empty ones: create it.
+
+The roles have the passwords that they had then: POSTGRES_PASSWORD and DATABASE_PASSWORD in .env, if these were not changed.
+TEXT
+    if [ "$image" ]; then
+        printf '\nWith Docker, this gives you such a shell; /restored must belong to the user of the files here:\n\n'
+        printf '  docker run --rm -it -u postgres -v "%s":/backups:ro -e R=/backups -v /restored:/restored -w /restored %s bash\n' "$repository" "$image"
+    fi
+}

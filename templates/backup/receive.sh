@@ -1,0 +1,153 @@
+# --- The service: it receives WAL, compresses it, and starts what is due.
+
+receive() {
+    trap 'exit 0' INT TERM
+    trap end_all EXIT
+    begin_repository anew
+    rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
+    while sleep 10 && is_running; do sh "$0" tend || true; done &
+    while sleep 30 && is_running; do sh "$0" try due 2>/dev/null || true; done &
+    problem='' failures=0 locked=''
+    while :; do
+        begun=$(date +%s)
+        begin_repository
+        if prepare 2>"$HAOP_SECRETS/errors"; then
+            say LOG "receive WAL of timeline $timeline"
+            problem=
+            stream
+        elif [ "$(head -n 1 "$HAOP_SECRETS/errors")" != "$problem" ]; then  # not twice a second the same
+            problem=$(head -n 1 "$HAOP_SECRETS/errors")
+            say WARNING "no WAL arrives: ${problem:-unknown reason}"
+        fi
+        # After a failover WAL is wanted at once. If something fails again and again, there is no hurry.
+        if [ "$(($(date +%s) - begun))" -gt 10 ]; then failures=0; else failures=$((failures + 1)); fi
+        if [ "$failures" -gt 60 ]; then sleep 5 4<&- & else sleep 0.5 4<&- & fi
+        wait "$!"
+    done
+}
+
+end_all() {  # what runs here ends together
+    status=$?
+    trap '' INT TERM EXIT
+    if [ "$status" -ne 0 ]; then cat "$HAOP_SECRETS/errors" 2>/dev/null || true; fi
+    kill 0
+    wait
+    exit "$status"
+}
+
+begin_repository() {
+    if ! mkdir -p "$wal" "$backups"; then refuse "cannot write to $repository: is its disk mounted?"; fi
+    if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { describe | put "$repository/README.txt"; } 2>/dev/null || true; fi
+}
+
+stream() {
+    # To flush each write costs the primary transactions: only if they wait for it. They wait for that name.
+    "${bin}pg_receivewal" --no-password --no-loop ${HAOP_ZERO_LOSS:+--synchronous} --status-interval 1 --slot "$slot" --directory "$wal" \
+        --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "${HAOP_ZERO_LOSS:+$slot}")" &
+    receiver=$!
+    watch_folder 4<&- &
+    watcher=$!
+    compress_wal 4<&- &
+    compressor=$!
+    wait "$receiver" || true
+    kill "$watcher" "$compressor" 2>/dev/null || true
+    wait "$compressor" || true  # else it could put a segment back that `prepare` sets aside
+}
+
+# What pg_receivewal writes to a deleted file counts for the primary, and is lost; also if another folder is there now.
+watch_folder() {  # nor does it go on without this service
+    place=$(stat -c %d:%i "$wal")
+    while [ "$(stat -c %d:%i "$wal" 2>/dev/null)" = "$place" ] && is_running; do sleep 1 >/dev/null 2>&1; done
+    kill "$receiver"
+}
+
+compress_wal() {
+    job=
+    trap 'kill "$job" 2>/dev/null || true; exit 0' TERM
+    while is_running; do
+        compressible >"$HAOP_SECRETS/compressible" 2>/dev/null &
+        job=$!
+        wait "$job" || true
+        while read -r file && is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
+        sleep 2 &
+        job=$!
+        wait "$job"
+    done >/dev/null 2>&1
+}
+
+# Not the newest file: see unpack_newest. Not one that `compare_received` has yet to read. And not what a standby lacks: before
+# a promotion it may have to read that from here, and with zero_loss the segment before shows that the archive is complete.
+compressible() {
+    plain=$(find "$wal" "$repository"/abandoned/*Z -maxdepth 1 -type f -size "${size}c" -name '0*' ! -name '*.zst' ! -name '*.gz' ! -name '*.damaged' || true)
+    if [ "$(printf '%s\n' "$plain" | wc -l)" -le 1 ]; then return; fi
+    lacking=$(query "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name <> '$slot'")
+    margin=1
+    if [ "$HAOP_ZERO_LOSS" ]; then margin=$size; fi
+    limit=$(segment_name 0 "$(($(position "${lacking:-7FFFFFFF/0}") - margin))")
+    printf '%s\n' "$plain" | sort | awk -F / -v newest="$(segments | tail -n 1)" -v limit="${limit#????????}" \
+        -v compared="$(find "$received" -type f | sed 's|.*/||' | tr '\n' ' ')" '
+        $(NF - 1) != "wal" { print; next }
+        substr($NF, 9, 16) "" < substr(newest, 9, 16) && substr($NF, 9, 16) "" < limit "" && !index(compared, substr($NF, 1, 24))'
+}
+
+compress() {  # a segment; its time stays, which is that of its last record
+    # The offsite copy replaces a partial one again and again, under one name.
+    case $1 in *.partial) with='gzip -1' suffix=gz ;; *) with=$packer suffix=$packed ;; esac
+    # shellcheck disable=SC2086 # a program with options
+    nice -n 19 $with <"$1" >"$wal/.packing" &
+    job=$!
+    if wait "$job" && touch -r "$1" "$wal/.packing" && sync "$wal/.packing" && mv "$wal/.packing" "$1.$suffix" && sync "${1%/*}"; then
+        rm "$1"
+    else
+        rm -f "$wal/.packing"
+        return 1
+    fi
+}
+
+# Whether all WAL of the primary is here. Sets confirmed to the moment of the question, the timeline and the position; the file
+# "current" has the last such answer.
+is_current() {
+    asked=$(now)
+    answer=$(ask IDENTIFY_SYSTEM 2>/dev/null) || return 1
+    read -r _ timeline written _ <<ANSWER
+$answer
+ANSWER
+    for _ in 1 2 3 4 5; do
+        now=$(received) || return 1
+        if [ ! -d "$wal" ] || [ -z "$now" ]; then return 1; fi
+        if [ "$(position "$now")" -ge "$(position "$written")" ]; then
+            sync -d "$wal"/*.partial 2>/dev/null || true
+            confirmed="$asked $timeline $written"
+            echo "$confirmed" | put "$repository/current" 2>/dev/null
+            return
+        fi
+        sleep 0.5
+    done
+    return 1
+}
+
+tend() {  # every ten seconds
+    if [ -f "$conflict" ]; then return; fi
+    compare_received
+    if ! is_current; then
+        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then sh "$0" prune >/dev/null 2>&1 || true; fi  # it is full
+        return
+    fi
+    if [ -z "$(find "$repository/slots" -mmin -5 2>/dev/null)" ]; then
+        if renew_slots; then touch "$repository/slots"; fi
+    fi
+    scheduled
+}
+
+# A standby that is promoted needs the WAL that the archive does not have yet. Its slot does not move by itself.
+renew_slots() {  # fails unless it has done so on all standbys
+    ports=$HAOP_PORTS left=-1
+    for host in $HAOP_HOSTS; do
+        standby=$(conninfo standby "$HAOP_REPLICATION_USER" "$host" "${ports%% *}")
+        ports=${ports#* } left=$((left + 1))
+        answer=$(send "$standby" "READ_REPLICATION_SLOT $slot" 2>/dev/null) || continue
+        case $answer in physical*) send "$standby" "DROP_REPLICATION_SLOT $slot" >/dev/null || continue ;; esac
+        if send "$standby" "CREATE_REPLICATION_SLOT $slot PHYSICAL RESERVE_WAL" >/dev/null; then left=$((left - 1)); fi
+    done
+    [ "$left" -eq 0 ]
+}

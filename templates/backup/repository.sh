@@ -1,0 +1,190 @@
+# --- The files of the repository. README.txt, which readme.sh writes, says what is where.
+
+within=
+if [ "${1:-}" = in ]; then
+    within=/$2
+    shift 2
+fi
+bin=${HAOP_BINDIR:+$HAOP_BINDIR/}
+repository=$HAOP_REPOSITORY$within
+wal=$repository/wal
+backups=$repository/backups
+received=$repository/received
+
+# For awk: the number that hexadecimal digits stand for.
+number_of='function number(digits,  at, value) {
+    for (at = 1; at <= length(digits); at++) value = value * 16 + index("123456789ABCDEF", substr(digits, at, 1))
+    return value
+}'
+
+# For awk: the position of an LSN.
+position_of="$number_of"'
+    function position(lsn,  half) { split(lsn, half, "/"); return number(half[1]) * 4294967296 + number(half[2]) }'
+
+# Replaces a file by the input. If that fails, as on a full disk, the file stays as it was.
+put() {
+    if cat >"${1%/*}/.new.$$" && sync "${1%/*}/.new.$$" && mv "${1%/*}/.new.$$" "$1"; then return; fi
+    rm -f "${1%/*}/.new.$$"
+    return 1
+}
+
+append() { { cat "$1" 2>/dev/null || true; printf '%s\n' "$2"; } | put "$1"; }  # file, line
+
+# What new files are compressed with.
+if type zstd >/dev/null 2>&1; then packer='zstd -3 -q --single-thread' packed=zst; else packer='gzip -1' packed=gz; fi
+
+unpack() {  # a file, compressed or not: prints its content
+    case $1 in
+        *.zst) zstd -dcq <"$1" ;;
+        *.gz) gzip -dc <"$1" ;;
+        *) cat "$1" ;;
+    esac
+}
+
+require_unpacker() {
+    if [ "$packed" != zst ] && [ "$(find "$wal" "$backups" -maxdepth 2 -name '*.zst' | head -n 1)" ]; then
+        refuse "$repository is compressed with zstd, and ${image:-this machine} does not have that program: install zstd"
+    fi
+}
+
+stored() {  # the path of a file without compression: prints that of the file that is there
+    for form in '' .zst .gz; do
+        if [ -f "$1$form" ]; then
+            echo "$1$form"
+            return
+        fi
+    done
+    return 1
+}
+
+is_zero() { [ "$(tail -c "+$(($2 + 1))" "$1" | tr -d '\0' | head -c 1 | wc -c)" -eq 0 ]; }  # file, from which offset on
+
+segment_size() {
+    size=$(cat "$repository/segment_size" 2>/dev/null || true)
+    case $size in 1048576 | 2097152 | 4194304 | 8388608 | 16777216 | 33554432 | 67108864 | 134217728 | 268435456 | 536870912 | 1073741824) return ;; esac
+    # The header of each segment has it, too.
+    size=$(for file in "$wal"/????????????????????????*; do
+        unpack "$file" 2>/dev/null | head -c 36 | od -An -tu4 -j32 2>/dev/null
+    done | awk '$1 >= 1048576 && 1073741824 % $1 == 0 { print $1; exit }')
+    size=${size:-16777216}
+}
+
+wal_files() { find "$wal" -maxdepth 1 -type f | sed 's|.*/||' | grep -E '^[0-9A-F]{24}' || true; }
+
+# Their names without compression. As pg_receivewal orders them: of two timelines the newer one is last, and what is whole
+# after what is partial.
+segments() {
+    wal_files | sed -nE 's/^([0-9A-F]{24}([.]partial)?)([.]zst|[.]gz)?$/\1/p' | sort -k 1.9,1.24 -k 1.1,1.8 -k 1.25r | uniq
+}
+
+numbered() {  # the segments that have WAL, in order: number, name
+    # A shorter one has none yet: pg_receivewal first fills it with zeros.
+    find "$wal" -maxdepth 1 -type f \( -size "${size}c" -o -name '*.zst' -o -name '*.gz' \) |
+        sed -nE 's|.*/([0-9A-F]{24}([.]partial)?)([.]zst\|[.]gz)?$|\1|p' |
+        awk -v in_four_gib="$((0x100000000 / size))" "$number_of"'
+            { printf "%.0f %s\n", number(substr($1, 9, 8)) * in_four_gib + number(substr($1, 17, 8)), $1 }' |
+        sort -k 1,1n -k 2.1,2.9 -k 2.26r
+}
+
+newest_timeline() {
+    newest=$(numbered | cut -d ' ' -f 2 | cut -c -8 | sort | tail -n 1)
+    echo "$((0x${newest:-0}))"
+}
+
+# A line for each backup, the oldest first: ID PARENT TIMELINE START END KIB ENDED, "kept" or "-", and "yes" if it and its
+# parents are undamaged and belong to the primary's history.
+listing() {
+    for folder in "$backups"/[0-9]*Z; do
+        if [ ! -d "$folder" ] || [ ! -s "$folder.info" ]; then continue; fi
+        read -r info <"$folder.info" || true
+        if [ -e "$folder.keep" ]; then mark=kept; else mark=-; fi
+        if [ -e "$folder.unusable" ] || [ -e "$folder.left" ]; then mark="$mark no"; else mark="$mark yes"; fi
+        echo "$info $mark"
+    done | awk 'NF == 9 { if ($2 != "-" && usable[$2] != "yes") $9 = "no"; usable[$1] = $9; print }'
+}
+
+continuous_from() {  # the number of the segment after the last gap or damage; nothing if there is no WAL
+    numbered | awk -v damaged=" $(tr '\n' ' ' 2>/dev/null <"$repository/damaged")" '
+        # The rest of a partial one may never have arrived, unless another timeline has it.
+        NR == 1 || $1 > last + 1 || ($1 > last && !whole) { first = $1 }
+        index(damaged, " " substr($2, 1, 24) " ") { first = $1 + 1 }
+        { whole = ($1 == last && whole) || $2 !~ /partial/; last = $1 }
+        END { if (NR) printf "%.0f\n", first }'
+}
+
+newest_restorable() {  # the newest backup that leads to the present; nothing if there is none
+    segment_size
+    begin=$(continuous_from)
+    listing | while read -r name _ _ start _ _ _ _ usable; do
+        if [ "$usable" = yes ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
+    done | tail -n 1
+}
+
+tell_copier() {  # removed or aside, a name: for offsite.sh, which has another copy of what was here
+    if [ -f "$repository/offsite.begun" ]; then echo "$2" >>"$repository/offsite.$1" || true; fi
+}
+
+ago() { date -u -d "@$(($(date -u +%s) - $1))" +%Y%m%dT%H%M%SZ; }  # seconds
+
+now() {  # seconds since 1970, with a fraction: much can happen in a second
+    at=$(date -u +%s.%N)
+    case $at in *N | *.) at=${at%.*}.999 ;; esac
+    echo "$at"
+}
+
+require_backup() { if [ ! -d "$backups/$1" ]; then refuse "there is no backup $1"; fi; }
+keep() { require_backup "$1" && : >"$backups/$1.keep"; }
+unkeep() { require_backup "$1" && rm -f "$backups/$1.keep"; }
+drilled() { echo "$1" | put "$repository/drilled"; }  # a drill has restored it, so it is the last to go
+point() { append "$repository/points" "$2 $(now) $1 $3"; }
+undone() { append "$repository/undone" "$1 $(now) $2"; }
+damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | put "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
+
+restored() {  # a new cluster begins with this repository; offsite.sh gives it a line of its own
+    rm -f "$repository/offsite.copied" "$repository/offsite.backups" "$repository/offsite.rival" "$repository"/offsite.failed-* || true
+    # Where this cannot be written, offsite.sh cannot write either.
+    touch "$repository/offsite.restored" || true
+    if [ -e "$repository/fetching" ]; then rm "$repository/fetching"; fi
+}
+
+health() {
+    # While a backup is taken, the service does not check it.
+    if [ -z "${1:-}" ] && [ "$(find "$repository/current" -mmin +1 2>/dev/null)" ]; then is_current || true; fi
+    if [ "$confirmed" ]; then
+        echo "current $confirmed"
+        echo 'complete yes'
+    elif [ -s "$repository/current" ]; then
+        sed 's/^/current /' "$repository/current"
+    elif [ -f "$repository/current" ]; then
+        stat -c 'current %Y' "$repository/current"
+    fi
+    echo "restorable $(newest_restorable)"
+    if [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
+    for name in failed untried; do sed "s/^/$name /" "$repository/$name" 2>/dev/null || true; done
+    sed 's/^/conflict /' "$conflict" 2>/dev/null || true
+    for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
+    sed 's/^/copied /' "$repository/offsite.copied" 2>/dev/null || true
+    sed 's/^/elsewhere /' "$repository/offsite.backups" 2>/dev/null || true
+    sed 's/^/rival /' "$repository/offsite.rival" 2>/dev/null || true
+    cat "$repository"/offsite.failed-* 2>/dev/null | sort -n | head -n 1 | sed 's/^/uncopied /'
+    df -Pk "$repository" | awk 'NR == 2 { print "free", $4, $2 }'
+}
+
+state() {  # with "alone": of a repository whose cluster is not this one, or is gone
+    if [ -z "${1:-}" ]; then
+        is_current || true
+    elif [ -d "$wal" ] && type flock >/dev/null 2>&1 && ! flock -ns "$wal" true; then
+        echo 'receiving yes'
+    fi
+    echo "place $repository"
+    if [ -f "$repository/fetching" ] || [ -z "$(find "$wal" "$backups" -type f 2>/dev/null | head -n 1)" ]; then echo 'empty yes'; fi
+    health checked
+    catalogue "$repository"
+    segment_size
+    echo "text segment_size $size"
+    cd "$repository"
+    # Files may be renamed meanwhile, and a list that lacks one would show a gap. Each is there in one of two passes.
+    for _ in 1 2; do find wal abandoned -maxdepth 2 -type f -exec stat -c 'file %n %s %Y' {} + 2>/dev/null || true; done | sort -u
+    find backups -mindepth 2 -maxdepth 2 \( -name 'base.tar.*' -o -name backup_manifest -o -name PG_VERSION \) \
+        -exec stat -c 'file %n %s %Y' {} + 2>/dev/null || true
+}

@@ -1,0 +1,155 @@
+# --- Reading WAL. PostgreSQL takes a damaged record for the end of the WAL, so a restore reads all of it first.
+
+# Copies a segment, in whatever form and folder it is, and sets was to whole, partial or short. What can be read of a damaged
+# file is filled up with zeros: the checksums of its records tell how much of it is sound.
+read_segment() {  # its name, where to; returns 1 if there is none
+    # It may be completed and compressed meanwhile, so it is looked for again, in the order in which it gets its names.
+    for form in .zst .gz '' .zst .gz .partial .partial.gz '' .zst .gz .damaged; do
+        if read_file "$wal/$1$form" "$2"; then return; fi
+    done
+    for form in .zst .gz '' .partial .partial.gz .damaged; do
+        for file in "$repository"/abandoned/*Z/"$1$form"; do :; done  # the newest
+        if read_file "$file" "$2"; then return; fi
+    done
+    return 1
+}
+
+read_file() {
+    if [ ! -s "$1" ]; then return 1; fi
+    case $1 in *.partial*) was=partial ;; *) was=whole ;; esac
+    if ! problem=$(unpack "$1" 2>&1 >"$2"); then
+        if [ ! -e "$1" ]; then return 1; fi
+        # No verdict on the repository if the copy is what failed.
+        if ! head -c "$size" /dev/zero 2>/dev/null >"$2.room"; then refuse "no room for a segment in ${2%/*}: $problem"; fi
+        rm "$2.room"
+    fi
+    if [ "$(stat -c %s "$2")" -ne "$size" ]; then
+        if [ "$was" = partial ] && is_zero "$2" 0; then return 1; fi  # pg_receivewal has not filled it yet
+        was=short
+        truncate -s "$size" "$2"
+    fi
+}
+
+# Reads the records from an LSN on, until the first transaction that ends after a time (UTC, as 2026-01-31T12:00:00.000000) or
+# at an LSN; "-" is no limit. The segments are given as runs, TIMELINE:FIRST:LAST, with their numbers. Prints, if there is one:
+#
+#   stop LSN        where the last record begins that ends or prepares a transaction before the limit; if that is before
+#                   the end of the backup, the last record of the backup
+#   commit TIME     of the last commit before the limit
+#   later LSN       where the first such record after the limit begins
+#   end LSN         of the last sound record
+#   damaged NAME    the segment in which a record is not sound
+scan() {  # LSN, the end of the backup or "-", time, LSN, runs
+    begin=$1 consistent=$2 until_time=$3 until_lsn=$4
+    shift 4
+    segment_size
+    require_unpacker
+    work=$(mktemp -d /tmp/haop.XXXXXX)
+    trap 'exit 143' INT TERM PIPE
+    trap 'kill "$ticker"; rm -rf "$work"' EXIT
+    printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
+    read_segments transactions
+    printf '%s %s\n' commit "$commit" later "$later" end "$end" damaged "$damaged" | awk 'NF == 2'
+    # PostgreSQL's target "immediate" needs one more record, which a quiet cluster may not have written.
+    if [ "$consistent" != - ] && [ "$(position "${stop:-0/0}")" -lt "$(position "$consistent")" ]; then
+        read_segments records_of_backup
+    fi
+    if [ "$stop" ]; then echo "stop $stop"; fi
+}
+
+read_segments() {  # the function that finds stop, commit and later in some of them
+    finder=$1 from=$begin stop='' commit='' later='' end='' damaged='' unread=0
+    rm -f "$work"/0*
+    while read -r of number; do
+        # pg_waldump reads one timeline, and does not compare that of a page with the name of its file.
+        read_segment "$(segment_name "$of" "$((number * size))")" "$work/$(segment_name 1 "$((number * size))")" || break
+        last=$number kind=$was unread=$((unread + 1))
+        if [ "$unread" -lt 8 ]; then continue; fi
+        read_records
+        if [ "$later$damaged" ]; then break; fi
+        forget_read
+    done <"$work/list"
+    if [ "$unread" -gt 0 ]; then read_records; fi
+}
+
+read_records() {  # of the segments that are in the folder
+    unread=0
+    read -r found_stop found_commit later <<FOUND
+$($finder 2>/dev/null)
+FOUND
+    if [ "$found_stop" != - ]; then stop=$found_stop from=$found_stop; fi
+    if [ "$found_commit" != - ]; then commit=$found_commit; fi
+    if [ "$later" ]; then return; fi
+    status=0
+    dump_from "$from" --stats >"$work/statistics" 2>"$work/error" || status=$?
+    if [ "$status" -gt 1 ]; then refuse "pg_waldump failed: $(cat "$work/error")"; fi
+    reached=$(sed -n '1s|.* \([0-9A-F]*/[0-9A-F]*\):$|\1|p' "$work/statistics")
+    end=${reached:-$from}
+    if { [ "$status" -ne 0 ] && ! ends_in_zeros; } || [ "$kind" = short ]; then
+        # The error names the segment if the header of a page is wrong.
+        damaged=$(awk -v at="$(($(position "$end") / size))" -v last="$last" -v in_four_gib="$((0x100000000 / size))" \
+            -v named="$(sed -n 's/.* \([0-9A-F]\{24\}\),.*/\1/p' "$work/error")" "$number_of"'
+            BEGIN { if (named) at = number(substr(named, 9, 8)) * in_four_gib + number(substr(named, 17, 8)); if (at > last) at = last }
+            $2 == at { print $1 ":" $2 }' "$work/list")
+        damaged=$(segment_name "${damaged%:*}" "$((${damaged#*:} * size))")
+    fi
+}
+
+# Deletes the segments before the last complete record. The next ones are read from its beginning: pg_waldump fails where it
+# finds no complete record, also if that is only because one is longer than they are.
+forget_read() {
+    back=8192
+    while [ "$(($(position "$end") - back))" -gt "$(position "$from")" ]; do
+        found=$(dump_from "$(lsn_of "$(($(position "$end") - back))")" 2>/dev/null | sed -n 's|^rmgr: [^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p' | tail -n 1)
+        if [ "$found" ]; then from=$found; break; fi
+        back=$((back * 4))
+    done
+    for file in "$work"/0*; do
+        if [ "$file" != "$work/$(segment_name 1 "$(position "$from")")" ]; then rm "$file"; else break; fi
+    done
+}
+
+dump_from() {  # LSN, options
+    start=$1
+    shift
+    "${bin}pg_waldump" "$@" --path "$work" --start "$start" "$(segment_name 1 "$(position "$start")")" "$(segment_name 1 "$((last * size))")"
+}
+
+transactions() {
+    dump_from "$from" --rmgr Transaction | awk -v time="$until_time" -v lsn="$until_lsn" "$position_of"'
+        BEGIN { stop = commit = "-"; sub(/T/, " ", time); if (lsn != "-") limit = position(lsn) }
+        $1 == "rmgr:" {
+            text = substr($0, index($0, "desc: ") + 6)
+            if (text !~ /^(COMMIT|ABORT|PREPARE)/) next
+            # Its name may look like a time.
+            if (match(text, /^PREPARE gid .*: [0-9][0-9][0-9][0-9]-/)) text = substr(text, RLENGTH - 4)
+            if (!match(text, /[0-9]+-[0-9]+-[0-9]+ [0-9]+:[0-9]+:[0-9]+[.][0-9]+/)) next
+            at = substr(text, RSTART, RLENGTH)
+            begins = substr($0, index($0, "lsn: ") + 5, 18); sub(/,.*/, "", begins)
+            if ((time != "-" && at > time) || (limit && position(begins) >= limit)) { later = begins; exit }
+            stop = begins
+            if (text ~ /^COMMIT/) commit = at
+        }
+        END { sub(/ /, "T", commit); print stop, commit, later }'
+}
+
+records_of_backup() {
+    dump_from "$from" | awk -v consistent="$consistent" "$position_of"'
+        BEGIN { stop = "-" }
+        $1 == "rmgr:" {
+            begins = substr($0, index($0, "lsn: ") + 5, 18); sub(/,.*/, "", begins)
+            if (position(begins) >= position(consistent)) { later = begins; exit }
+            stop = begins
+        }
+        END { print stop, "-", later }'
+}
+
+# The WAL that has arrived ends after a record, or at the end of a page within one. The rest of its segment is zeros.
+ends_in_zeros() {
+    zeros=$(position "$end")
+    page=$(sed -n "s/.* $(segment_name 1 "$((last * size))"),.* offset \([0-9]*\).*/\1/p" "$work/error")
+    if [ "$page" ]; then zeros=$((last * size + page)); fi
+    # A segment that has only just begun has no header yet, which pg_waldump refuses with another text.
+    [ "$kind" = partial ] && [ "$((zeros / size))" -eq "$last" ] &&
+        is_zero "$work/$(segment_name 1 "$zeros")" "$((zeros % size))"
+}

@@ -1,0 +1,31 @@
+# --- In a container, root gives the folders and the secrets to the servers' user, and switches to that user.
+
+own_repository() {
+    # Its files belong to another user if they were copied, or if the image was changed. Files of others stay theirs.
+    if [ -f "$HAOP_REPOSITORY/system_identifier" ]; then
+        if [ "$(find "$HAOP_REPOSITORY" -maxdepth 2 ! -user postgres | head -n 1)" ]; then
+            find "$HAOP_REPOSITORY" ! -user postgres -exec chown -h postgres:postgres {} +
+        fi
+    elif [ -z "$(find "$HAOP_REPOSITORY" -mindepth 1 -maxdepth 1 ! -name lost+found | head -n 1)" ]; then
+        chown -h postgres:postgres "$HAOP_REPOSITORY"
+    fi
+}
+
+if [ "$image" ] && [ "$(id -u)" = 0 ]; then
+    if [ "${HAOP_PLACE:-}" ]; then
+        mkdir -p "${HAOP_PLACE%/*}"
+        chown -h postgres:postgres "${HAOP_PLACE%/*}"
+    else
+        own_repository || true  # a repository that is mounted read-only can still be restored
+        mkdir -p "$HAOP_SECRETS"
+        cp /run/secrets/* "$HAOP_SECRETS/"
+        chmod -R u=rwX,go= "$HAOP_SECRETS"
+        chown -R postgres:postgres "$HAOP_SECRETS"
+        if [ "$patroni" ]; then
+            touch /etc/haop/.archived  # see had_archive
+            chown -h postgres:postgres /etc/haop/.archived
+        fi
+    fi
+    if command -v gosu >/dev/null; then exec gosu postgres sh "$0" "$@"; fi
+    HOME=/ exec setpriv --reuid=postgres --regid=postgres --init-groups sh "$0" "$@"
+fi

@@ -1,0 +1,85 @@
+"""The second copy on another machine, by SFTP: OpenSSH's server, on this one."""
+
+import getpass
+import shutil
+import socket
+import subprocess
+from contextlib import suppress
+
+import pytest
+
+from haop.errors import BadConfiguration
+from haop.operations.cluster import Cluster
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import archived, await_archived, rows, take, write
+from tests.backup.test_offsite import copied, docker_bridge, lose_the_machine
+from tests.conftest import REQUIRED
+
+
+def new_key(path):
+    subprocess.run(("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path), check=True)
+    return path.with_suffix(".pub").read_text().strip()
+
+
+@pytest.fixture
+def server(runtime, folder):
+    """Its address; it has the keys `host` and `user` of the folder."""
+    if not (sshd := shutil.which("sshd")) or not shutil.which("rclone"):
+        (pytest.fail if "hosts" in REQUIRED else pytest.skip)("needs sshd and rclone")
+    host, port = docker_bridge() if runtime == "compose" else "127.0.0.1", support.free_ports(1)
+    new_key(folder / "host")
+    new_key(folder / "user")
+    options = {
+        "ListenAddress": f"{host}:{port}", "HostKey": folder / "host", "AuthorizedKeysFile": folder / "user.pub",
+        "StrictModes": "no", "PidFile": "none", "Subsystem": "sftp internal-sftp", "ForceCommand": "internal-sftp",
+        "PasswordAuthentication": "no",
+    }  # fmt: skip
+    subprocess.run(("mkdir", "-p", "/run/sshd"), check=False)
+
+    def listens():
+        with suppress(OSError), socket.create_connection((host, port)):
+            return True
+
+    with subprocess.Popen(
+        (sshd, "-D", "-f", "/dev/null", *(f"-o{key} {value}" for key, value in options.items()))
+    ) as process:
+        try:
+            wait_until(listens, deadline=10, waiting_for="sshd")
+            yield f"{getpass.getuser()}@{host}:{port}"
+        finally:
+            process.terminate()
+
+
+def test_a_machine_with_the_pinned_key_is_a_store_and_one_with_another_is_not(runtime, server, folder, haop):
+    with archived(runtime) as made:
+        write(made, 1, 10)
+        take(made)
+        config, env = made.project.root / "haop.toml", made.project.root / ".env"
+        env.write_text(f'{env.read_text()}OFFSITE_KEY="{(folder / "user").read_text()}"\nOFFSITE_PASSWORD=to open it\n')
+        table = f'{config.read_text()}\n[offsite]\nstore = "sftp://{server}{folder}/store"\n'
+
+        def pinned(key):
+            config.write_text(f'{table}host_key = ["{key}"]\n')
+            return Cluster.of(load(made.project.root))
+
+        config.write_text(table)
+        with pytest.raises(BadConfiguration, match=r"offsite\.host_key: missing.*ssh-keyscan -p"):
+            load(made.project.root)
+        cluster = pinned(new_key(folder / "other"))
+        try:
+            haop("-C", str(cluster.project.root), "up", "--yes")
+            assert "the host has another key than offsite.host_key" in copied(cluster, fails=True).uncopied
+            assert not (folder / "store").exists()
+
+            cluster = pinned((folder / "host.pub").read_text().strip())
+            write(cluster, 11, 20)
+            await_archived(cluster)
+            haop("-C", str(cluster.project.root), "up", "--yes")
+            copied(cluster)
+            lose_the_machine(haop, cluster)
+            done = haop("-C", str(cluster.project.root), "up", "--from-backup", "--yes")
+            assert rows(Cluster.of(cluster.project)) == {*range(1, 21)}, done
+        finally:
+            support.end(cluster)

@@ -1,0 +1,68 @@
+"""What the repository costs: it is compressed, and a kept backup keeps only its own WAL."""
+
+import json
+import subprocess
+
+import pytest
+
+from haop.backup import commands as backup
+from haop.backup.choice import Target
+from haop.backup.service import BackupService
+from haop.errors import Refused
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import archived, compressed, content, moment, repository, restored, rows, switch, take, write
+
+
+@pytest.fixture(scope="module")
+def shared(runtime):
+    with archived(runtime, more='times = []\nkeep = "0s"\nminimum = 1') as cluster:
+        write(cluster, 1, 10)
+        yield cluster
+
+
+def test_backups_and_finished_segments_are_as_small_as_with_zstd(shared):
+    fill = "CREATE TABLE bulk AS SELECT n, md5(n::text) FROM generate_series(1, 300000) AS n"
+    support.sql(shared, support.primary_of(shared), fill, database="shop")
+    take(shared)
+    write(shared, 11, 11)
+    last = switch(shared)
+    write(shared, 12, 12)
+    home = repository(shared)
+    wait_until(
+        lambda: not any(home.glob("wal/" + "?" * 24)), deadline=60, waiting_for="all finished segments to be compressed"
+    )
+    assert compressed(shared, last).suffix == ".zst"
+    files = [path for path in (*home.glob("wal/*"), *home.glob("backups/*/*")) if path.suffix != ".partial"]
+    whole = subprocess.run(("zstd", "-3"), input=b"".join(map(content, files)), capture_output=True, check=True).stdout
+    assert sum(path.stat().st_size for path in files) <= 1.5 * len(whole)
+    assert restored(shared, Target()) == rows(shared)
+
+
+@pytest.mark.parametrize("mark", ["drilled", "keep"])
+def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
+    service, first = BackupService.of(shared), max(rows(shared))
+    kept, expected = take(shared, full=True), rows(shared)
+    service.run(mark, kept)
+    later = []
+    for row in range(first + 1, first + 4):
+        write(shared, row, row)
+        between = moment()
+        later.append(switch(shared))
+    for node in (support.primary_of(shared), support.standby_of(shared)):  # a standby's backup begins at its last one
+        support.sql(shared, node, "CHECKPOINT")
+    take(shared, full=True)
+    (repository(shared) / "segment_size").write_text("1677")  # cut short; pruning must not believe it
+    backup.prune(service, lambda _: None)
+    assert [name for name in later[1:] if any(repository(shared).glob(f"wal/{name}*"))] == []
+
+    where = ("-C", str(shared.project.root))
+    listed = {each["id"]: each for each in json.loads(haop(*where, "backup", "list", "--json").out)["backups"]}
+    assert (listed[kept]["kept"], listed[kept]["drilled"]) == (mark == "keep", mark == "drilled")
+    assert listed[kept]["later_wal"] is False
+    assert f"without the WAL after it: --to-name {kept}" in haop(*where, "backup", "list").out
+    assert haop(*where, "backup", "verify").code == 0
+    assert restored(shared, Target(name=kept)) == expected
+    assert restored(shared, Target()) == rows(shared)
+    with pytest.raises(Refused, match="is missing"):
+        restored(shared, Target(time=between))

@@ -1,0 +1,165 @@
+"""A restore ends with the last commit before its target, whatever came next and whatever `haop.toml` says today."""
+
+import os
+import re
+import subprocess
+import textwrap
+from datetime import datetime
+
+import pytest
+
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.model.lsn import Lsn
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import (
+    await_archived,
+    compressed,
+    moment,
+    position,
+    repository,
+    restored,
+    rows,
+    switch,
+    take,
+    with_repository,
+    write,
+)
+from tests.conftest import only_local
+from tests.support import Quiet
+
+PARAMETERS = {"max_prepared_transactions": "5", "track_commit_timestamp": "on"}
+
+
+@pytest.fixture(scope="module")
+def shared(runtime):
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime=runtime, parameters=PARAMETERS)
+        with support.running(
+            with_repository(made, folder / "backups", "times = []\naccept_same_disk = true")
+        ) as cluster:
+            write(cluster, 1, 10)
+            take(cluster)
+            yield cluster
+
+
+def ask(cluster, statement, database="shop"):
+    return support.sql(cluster, support.primary_of(cluster), statement, database=database)
+
+
+def restore(haop, cluster, *arguments):
+    return haop("-C", str(cluster.project.root), "restore", *arguments, "--yes")
+
+
+@pytest.mark.core
+def test_what_acts_before_its_commit_is_not_restored(shared, haop):
+    ask(shared, "CREATE DATABASE other")
+    ask(shared, "CREATE SEQUENCE numbers START 500")
+    ask(shared, "BEGIN; SAVEPOINT a; INSERT INTO ledger VALUES (-1); PREPARE TRANSACTION 'open: 2099-01-01 00:00:00.0'")
+    write(shared, 11, 11)
+    ((committed,),) = ask(shared, "SELECT pg_xact_commit_timestamp(xmin) FROM ledger WHERE id = 11")
+    before = moment()
+    ask(shared, "DROP DATABASE other")
+    done = restore(haop, shared, "--to-time", before.isoformat())
+    assert done.code == 0, done  # the disk is accepted
+    assert ask(shared, "SELECT 1", "other") == [(1,)]
+    assert datetime.fromisoformat(re.search(r"last commit at (.*?)\)", done.out)[1]) == committed
+    assert "the prepared transaction 'open: 2099-01-01 00:00:00.0' in database 'shop' is still open" in done.err
+    ask(shared, "ROLLBACK PREPARED 'open: 2099-01-01 00:00:00.0'")
+
+    before = moment()
+    ask(shared, "SELECT setval('numbers', 1)")
+    recovery = Recovery.of_running(shared, Target(time=before), Quiet())
+    assert recovery.audit("shop", "SELECT last_value FROM public.numbers", print).lines == ("500",)
+
+
+def test_a_copy_with_a_database_that_does_not_open_replaces_nothing(shared, haop):
+    """As when other transactions commit while DROP DATABASE runs."""
+    ask(shared, "CREATE DATABASE half")
+    ask(shared, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
+    during = position(shared)
+    ask(shared, "DROP DATABASE half")
+    write(shared, 100, 100)
+    done = restore(haop, shared, "--to-lsn", during)
+    assert (done.code, "the database 'half' cannot be opened" in done.err) == (2, True), done
+    assert 100 in rows(shared)
+    assert not support.by_hand(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
+
+
+def test_every_moment_of_restores_back_and_forth_can_be_restored(shared, haop):
+    moments = []
+
+    def go_on(row):
+        write(shared, row, row)
+        switch(shared)
+        take(shared)
+        write(shared, row + 1, row + 1)
+        moments.append((moment(), rows(shared)))
+
+    go_on(200)
+    go_on(210)
+    for row, earlier in ((220, 0), (230, 1), (240, 2)):  # back; forward, into what was undone; into the second history
+        time, expected = moments[earlier]
+        assert restore(haop, shared, "--to-time", time.isoformat()).code == 0
+        assert rows(shared) == expected
+        go_on(row)
+    for time, expected in moments:
+        assert restored(shared, Target(time=time)) == expected
+    assert haop("-C", str(shared.project.root), "backup", "verify").code == 0
+
+
+def test_a_record_that_is_longer_than_what_is_read_at_once_is_no_damage(shared):
+    take(shared)
+    for row in range(250, 257):
+        write(shared, row, row)
+        switch(shared)
+    ask(shared, "SELECT pg_logical_emit_message(true, 'long', repeat('x', 150 * 1024 * 1024))")
+    write(shared, 260, 260)
+    assert restored(shared, Target()) == rows(shared)
+
+
+def prepared_and_committed(cluster, row):
+    ask(cluster, f"BEGIN; INSERT INTO ledger VALUES ({row}); PREPARE TRANSACTION 'two-phase'")
+    ask(cluster, "COMMIT PREPARED 'two-phase'")
+
+
+@only_local  # the steps need PostgreSQL's programs on this machine
+def test_the_steps_of_the_readme_restore_a_chain(shared, folder):
+    ids = [take(shared, full=True), take(shared)]
+    prepared_and_committed(shared, 300)
+    compressed_one = switch(shared)
+    write(shared, 301, 301)
+    compressed(shared, compressed_one)
+    await_archived(shared)
+    text = (repository(shared) / "README.txt").read_text()
+    steps = textwrap.dedent(re.search(r"(?ms)^    for id in.*?^    END\n", text)[0])
+    run_as, bindir = support.local(shared).run_as, support.local(shared)._bindir
+    os.chown(folder, run_as.uid, run_as.gid)
+    environment = {"PATH": f"{bindir}:/usr/bin:/bin", "R": str(repository(shared)), "IDS": " ".join(ids)}
+    how = {"cwd": folder, "env": environment, **({"user": run_as.uid, "group": run_as.gid} if run_as.switches else {})}
+    subprocess.run(("sh", "-euc", steps), check=True, **how)
+    with subprocess.Popen(("postgres", "-D", "data", "-k", folder, "-h", ""), **how) as server:
+        try:
+            psql = ("psql", "-XAt", "-h", folder, "-U", "postgres", "-d", "shop", "-c", "TABLE public.ledger")
+            environment["PGPASSWORD"] = shared.secrets.postgres_password
+            found = wait_until(
+                lambda: subprocess.run(psql, capture_output=True, text=True, check=False, **how).stdout,
+                deadline=60, pause=0.2, waiting_for="the restored server",
+            )  # fmt: skip
+        finally:
+            server.terminate()
+    assert {*map(int, found.split())} == rows(shared)
+
+
+def test_a_recovery_reads_no_setting_of_today(shared):
+    prepared_and_committed(shared, 400)
+    lsn, expected = Lsn.parse(position(shared)), rows(shared)
+    config = shared.project.root / "haop.toml"
+    config.write_text(config.read_text().replace('max_prepared_transactions = "5"', 'max_prepared_transactions = "0"'))
+    changed = Cluster.of(load(config.parent))
+    up(changed, Quiet(), lambda _: True)
+    assert restored(changed, Target(lsn=lsn)) == expected
