@@ -1,0 +1,205 @@
+"""The recipes of docs/backups.md, as they are printed and in their order."""
+
+import os
+import pty
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from haop.backup import commands as backup
+from tests import support
+from tests.backup.support import await_archived, compressed, ended_afterwards, moment, switch, with_repository
+
+DOCS = Path(__file__).parents[2] / "docs"
+TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page's placeholders
+# These need a bucket. Each has its test in test_offsite.py.
+ELSEWHERE = {
+    "haop backup list --offsite": "test_any_moment_comes_back_from_a_store_that_an_intruder_has_emptied",
+    f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_a_copy_from_the_store_leaves_it_as_it_was",
+}
+
+
+def recipes(page):
+    """The lines of its sh blocks that call haop, without comments."""
+    blocks = re.findall(r"^```sh\n(.*?)^```", (DOCS / page).read_text(), re.DOTALL | re.MULTILINE)
+    lines = (line.partition("#")[0].strip() for block in blocks for line in block.splitlines())
+    return [line for line in lines if re.search(r"\bhaop ", line)]
+
+
+class Operator:
+    """Types the page's commands at a terminal, in the project's folder."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.left = [line for line in recipes("backups.md") if line not in ELSEWHERE]
+        self.values = {}
+
+    def follow(self, beginning, *, answer="", code=0):
+        """Run the next recipe, which has to begin with these words."""
+        line = self.left.pop(0)
+        assert line.startswith(f"haop {beginning}"), "docs/backups.md has a recipe that this test does not expect"
+        return self.type(*(self.values.get(word, word) for word in shlex.split(line)[1:]), answer=answer, code=code)
+
+    def type(self, *words, answer="", code=0):
+        """Run haop; what it printed. A question without an answer gets an empty line."""
+        keyboard, terminal = pty.openpty()
+        try:
+            os.write(keyboard, f"{answer}\n".encode())
+            done = subprocess.run(
+                (Path(sys.executable).with_name("haop"), *words), cwd=self.cluster.project.root, stdin=terminal,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300, check=False,
+            )  # fmt: skip
+        finally:
+            os.close(keyboard)
+            os.close(terminal)
+        print(f"$ haop {shlex.join(words)}\n{done.stdout}")
+        assert done.returncode == code
+        return done.stdout
+
+    def sql(self, statement):
+        """As the application's role."""
+        self.type("psql", "-c", statement)
+
+    def order(self, number):
+        ask(self.cluster, f"INSERT INTO public.orders VALUES ({number})")
+        await_archived(self.cluster)
+
+    def note_the_time(self):
+        self.values[TIME] = moment().astimezone().strftime("%Y-%m-%d %H:%M:%S.%f")
+
+    def lose_all_nodes(self):
+        self.type("down", "--volumes", "--yes")
+
+
+def ask(cluster, statement):
+    return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
+
+
+def orders(cluster):
+    return [number for (number,) in ask(cluster, "SELECT id FROM public.orders ORDER BY id")]
+
+
+def set_up(you):
+    assert "no backup can be restored" in you.follow("up", code=3)  # 0 with a schedule, which this test turns off
+    you.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
+    you.follow("backup")
+    assert "can be restored" in you.follow("backup list")
+    you.follow("drill restore", answer="shop")
+
+
+def lose_some_wal(you):
+    you.order(2)
+    switch(you.cluster)
+    you.order(-1)
+    lost = switch(you.cluster)
+    you.order(-2)
+    switch(you.cluster)
+    you.order(-3)
+    compressed(you.cluster, lost).unlink()
+    assert lost in you.follow("backup verify", code=3)
+    assert "--accept-loss" in you.type("restore", "--latest", code=2)
+    you.follow("restore --latest --accept-loss", answer="shop")
+    assert orders(you.cluster) == [1, 2]
+
+
+def drop_a_table(you):
+    you.note_the_time()
+    you.sql("DROP TABLE orders")
+    printed = you.follow("restore --table")
+    you.sql(re.search(r"move it back: +(.*)", printed)[1])
+    you.sql(re.search(r"DROP SCHEMA .*", printed)[0])
+    assert orders(you.cluster) == [1, 2]
+
+
+def go_back(you):
+    you.order(3)
+    you.note_the_time()
+    you.order(-4)
+    assert "plan: " in you.follow("restore --to-time")
+    assert orders(you.cluster) == [-4, 1, 2, 3]
+    you.follow("restore --to-time", answer="shop")
+    assert orders(you.cluster) == [1, 2, 3]
+
+
+def risk_a_change(you):
+    you.order(4)
+    you.follow("restore-point")
+    you.order(-5)
+    you.follow("restore --to-name", answer="shop")
+    assert orders(you.cluster) == [1, 2, 3, 4]
+    you.values[BACKUP] = re.search(r"backup (\d{8}T\d{6}Z)", you.type("backup"))[1]
+    you.follow("backup keep")
+    assert [each.id for each in backup.contents(you.cluster).backups if each.kept] == [you.values[BACKUP]]
+    you.order(-6)
+    you.follow("restore --to-name", answer="shop")
+    assert orders(you.cluster) == [1, 2, 3, 4]
+    you.follow("backup unkeep")
+    assert not any(each.kept for each in backup.contents(you.cluster).backups)
+
+
+def lose_the_cluster(you):
+    you.order(5)
+    you.lose_all_nodes()
+    assert you.values[BACKUP] in you.follow("backup list")
+    you.follow("up --from-backup")
+    assert orders(you.cluster) == [1, 2, 3, 4, 5]
+    you.order(6)
+    you.note_the_time()
+    you.order(-7)
+    you.lose_all_nodes()
+    you.follow("up --from-backup --to-time")
+    assert orders(you.cluster) == [1, 2, 3, 4, 5, 6]
+    you.order(7)
+    you.lose_all_nodes()
+    you.follow("up --from-backup --line")
+    assert orders(you.cluster) == [1, 2, 3, 4, 5, 6, 7]
+
+
+def copy_for_staging(you):
+    you.values[PORT] = str(support.free_ports(2))
+    staging = you.cluster.project.root.with_name("staging")
+    try:
+        you.follow("copy ../staging")
+    finally:
+        if (staging / "haop.toml").exists():
+            with ended_afterwards(staging) as copy:
+                assert orders(copy) == orders(you.cluster)
+    assert staging.exists()
+
+
+def rebuild_a_standby(you):
+    assert "copied the primary" not in you.follow("rebuild db2 --from-backup", answer="y")
+    count = "SELECT count(*) FROM public.orders"
+    assert support.sql(you.cluster, "db2", count, database="shop") == [(7,)]
+
+
+def test_the_recipes_work(folder):
+    with support.running(support.make_project(folder / "shop")) as before:
+        with_repository(before, folder / "backups", "times = []\naccept_same_disk = true")
+        with ended_afterwards(before.project.root) as cluster:
+            you = Operator(cluster)
+            set_up(you)
+            lose_some_wal(you)
+            drop_a_table(you)
+            go_back(you)
+            risk_a_change(you)
+            lose_the_cluster(you)
+            copy_for_staging(you)
+            rebuild_a_standby(you)
+            assert you.left == [], "run these recipes here, or list them in ELSEWHERE"
+
+
+@pytest.mark.quick
+def test_the_recipes_for_a_bucket_have_their_tests():
+    tests = Path(__file__).with_name("test_offsite.py").read_text()
+    assert {*ELSEWHERE} <= {*recipes("backups.md")}
+    assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []
+
+
+@pytest.mark.quick
+def test_the_spanish_page_has_the_same_commands():
+    assert recipes("es/copias.md") == recipes("backups.md")
