@@ -82,7 +82,7 @@ class Choice:
     backup: Backup
     timeline: int
     stop: Lsn  # where the last record begins
-    fork: str | None  # the segment in which the history leaves that timeline
+    fork: str | None  # the segment and the offset at which the history leaves that timeline
     commit: datetime | None  # the last one that is replayed
     missing: str | None = None  # why that is not all up to the target
     end: Lsn  # of the WAL that was read
@@ -195,7 +195,8 @@ def choose(repository: Repository, way: Route, backup: Backup, read: Stretch, sc
     complete = not at_limit and (scan.later is not None or exact)
     return Choice(
         title=way.title, backup=backup, timeline=timeline, stop=scan.stop, commit=scan.commit, end=reached,
-        fork=repository.name(*fork) if fork else None, open_ended=not complete,
+        fork=f"{repository.name(*fork)}:{end.position % repository.segment_bytes}" if fork and end else None,
+        open_ended=not complete,
         missing=None if complete else _missing(repository, way, read, scan, reached),
     )  # fmt: skip
 

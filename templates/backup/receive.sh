@@ -93,6 +93,7 @@ compressible() {
 compress() {  # a segment; its time stays, which is that of its last record
     # The offsite copy replaces a partial one again and again, under one name.
     case $1 in *.partial) with='gzip -1' suffix=gz ;; *) with=$packer suffix=$packed ;; esac
+    rm -f "$wal/.packing"  # a program that was told to end may still have it open
     # shellcheck disable=SC2086 # a program with options
     nice -n 19 $with <"$1" >"$wal/.packing" &
     job=$!

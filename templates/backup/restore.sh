@@ -7,8 +7,10 @@ fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_c
             if [ -s "$wal/$1" ]; then exec cp "$wal/$1" "$2"; fi
             # PostgreSQL gives the new timeline the first number that has no file, and standbys need one for each number.
             [ "$((0x${1%.*}))" -le "$HAOP_HIGHEST" ] && echo '# of another node' >"$2" ;;
-        # The next timeline begins with a copy of that segment, and the archive may have received only the copy.
-        ????????"${HAOP_FORK#????????}") read_segment "$HAOP_FORK" "$2" ;;
+        # The next timeline begins with a copy of that segment, and the archive may have received only the copy. The rest
+        # must go: PostgreSQL reads ahead, and takes a page of another timeline for the end of the WAL.
+        ????????"$(printf '%s' "$HAOP_FORK" | cut -c 9-24)")
+            read_segment "${HAOP_FORK%:*}" "$2" && truncate -s "${HAOP_FORK#*:}" "$2" && truncate -s "$size" "$2" ;;
         *) read_segment "$1" "$2" ;;
     esac
 }
@@ -24,7 +26,7 @@ fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_c
 #   audit DATABASE QUERY    checks all indexes, prints the rows, and deletes the data directory
 #
 # If a backup differs from its manifest, it prints the line "damaged ID" to its errors.
-recover() {  # ID, timeline, LSN, the segment in which the timeline ends or "-", the highest number of a timeline, purpose
+recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest number of a timeline, purpose
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
     shift 5

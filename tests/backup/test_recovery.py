@@ -14,7 +14,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, position, restored, take, write
+from tests.backup.support import archived, await_archived, position, restored, switch, take, write
 from tests.support import Quiet
 
 
@@ -57,6 +57,19 @@ def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: 
         store = BackupService.of(cluster)
         wait_until(lambda: store.read().ranges[-1].end >= now, deadline=30, waiting_for="the archive to be that far")
         assert restored(cluster, Target(time=now)) == written
+
+
+def test_a_target_just_before_a_failover_is_reached_although_postgresql_reads_ahead(runtime):
+    """If the timeline ends with a segment, the next page is one of the new timeline."""
+    with archived(runtime) as cluster:
+        write(cluster, 1, 10)
+        take(cluster)
+        write(cluster, 11, 11)
+        lsn = Lsn.parse(position(cluster))
+        switch(cluster)
+        fail_over(cluster)
+        write(cluster, 12, 12)
+        assert restored(cluster, Target(lsn=lsn)) == {*range(1, 12)}
 
 
 def test_what_cannot_be_restored_is_refused_with_what_can(runtime: str) -> None:

@@ -173,7 +173,7 @@ def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_o
     wal = stretch(found, chosen.history, chosen.backups[0].start)
     assert wal.arguments()[5:] == ["1:2:3", "2:4:4"]
     made = choose(found, chosen, chosen.backups[0], wal, Scan(stop=Lsn(4 * SIZE + 50), later=Lsn(4 * SIZE + 200)))
-    assert (made.timeline, made.fork) == (1, "000000020000000000000004")
+    assert (made.timeline, made.fork) == (1, "000000020000000000000004:100")
 
 
 def test_a_backup_whose_own_wal_is_incomplete_is_useless():
