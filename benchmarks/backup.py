@@ -1,251 +1,210 @@
-"""Backups of haop beside those of Barman: the same server, data and disk, both in turn in one run.
+"""Backups of haop beside those of Barman and pgBackRest: the same server, data, disk and compression, in turn.
 
-Both stand on pg_receivewal and pg_basebackup, and write plain files: no compression, no encryption, data checksums on.
-A restore ends when a server accepts connections at the latest state. Needs Barman with its PostgreSQL driver:
+    python -m benchmarks.backup [compare] [latency] [archiving]     # without an argument: all three
 
-    apt-get install rsync
-    python -m venv ~/barman && ~/barman/bin/pip install barman psycopg2-binary
-    BARMAN=~/barman/bin/barman python -m benchmarks.backup
+`compare` has times, bytes and memory; `latency` is that of writes beside test restores; `archiving` is the throughput
+that the archive costs. HAOP_BENCH_RUNS and HAOP_BENCH_SCALE shorten it; figures are recorded only at the full scale.
+
+Barman needs a pg_basebackup with zstd, and pgBackRest must know PostgreSQL 18, as 2.60 of Debian forky does. The
+servers' user runs both, and so must be able to read DIR. On Debian 12, with forky among apt's sources:
+
+    apt-get install rsync patchelf python3-venv
+    /usr/bin/python3 -m venv DIR/barman && DIR/barman/bin/pip install barman psycopg2-binary zstandard
+    micromamba create -p DIR/postgresql-18 -c conda-forge postgresql=18
+    apt-get download pgbackrest/forky && dpkg -x pgbackrest_*.deb unpacked
+    install unpacked/usr/bin/pgbackrest DIR/postgresql-18/bin
+    patchelf --set-rpath '$ORIGIN/../lib' DIR/postgresql-18/bin/pgbackrest  # its libxml2, and one libzstd for all
+    export HAOP_PG_BINDIR=DIR/postgresql-18/bin PATH=DIR/postgresql-18/bin:$PATH:DIR/barman/bin
 """
 
 import os
-import re
-import shutil
 import statistics
-import subprocess
+import sys
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 import psutil
 
-from benchmarks.figures import record
+from benchmarks import backup_costs
+from benchmarks.backup_sides import MAJOR, Barman, Haop, PgBackRest, Side, program, serving
+from benchmarks.figures import Cell, record
 from benchmarks.pgbench import pgbench
-from benchmarks.timing import HAOP, in_turn, ratio, succeeds
-from haop.model import backups
-from haop.model.backups import Target
-from haop.operations import backup
-from haop.operations.backup import Store
+from benchmarks.timing import ratio, show
 from haop.operations.cluster import Cluster
-from haop.postgres.binaries import installation
-from haop.waiting import wait_until
 from tests import support
-from tests.backup.support import archived
+from tests.backup.support import with_repository
 
-MAJOR = 18
-SCALE = int(os.environ.get("HAOP_BENCH_SCALE", "130"))  # of pgbench: 2 GB
-RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "5"))
-_CONF = """
-[barman]
-barman_user = {user}
-barman_home = {home}
-configuration_files_directory = {home}/conf.d
-log_file = {home}/log
-[shop]
-conninfo = host={host} port={port} user=postgres password={password} dbname=postgres
-streaming_conninfo = host={host} port={port} user=postgres password={password}
-backup_method = postgres
-streaming_archiver = on
-slot_name = barman
-create_slot = auto
-immediate_checkpoint = true
-path_prefix = {bindir}
-"""
+FULL_SCALE = 130  # of pgbench: 2 GB
+SCALE = int(os.environ.get("HAOP_BENCH_SCALE", FULL_SCALE))
+RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "3"))
+PARTS = ("compare", "latency", "archiving")
+_CHANGES = 1000  # transactions of pgbench between a full backup and the incremental one
+_MIB = 2**20
+# PostgreSQL's own, instead of the quick ones of the tests.
+_DEFAULTS = {"fsync": "on", "max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
+
+Figures = defaultdict[str, defaultdict[str, list[float]]]  # by step and side
+Meter = Callable[[list[float]], AbstractContextManager[None]]  # appends what it has measured of a block
 
 
 def main() -> None:
     """Measure and print."""
-    barman = os.environ.get("BARMAN") or shutil.which("barman")
-    if not barman:
-        raise SystemExit(f"no Barman; {__doc__}")
-    print(f"backups of PostgreSQL {MAJOR}, pgbench at scale {SCALE}, {RUNS} runs of each in turn")
-    with archived("local", postgres=MAJOR) as cluster, support.folder() as folder:
-        primary = support.primary_of(cluster)
-        endpoint, login = cluster.runtime.endpoint(primary), cluster.accounts.application
-        pgbench(endpoint, login, "-i", "-q", "-s", str(SCALE), major=MAJOR)
-        with peer(cluster, barman, folder) as ask:
-            sides(cluster, ask, folder)
-        run = partial(pgbench, endpoint, login, "-c", "8", "-j", "2", major=MAJOR)
-        beside(cluster, partial(run, "-T", "30", "-R", "200"))
-        load(cluster, ask, folder / "barman", partial(run, "-T", "12"))
+    parts = sys.argv[1:] or PARTS
+    if not set(parts) <= set(PARTS):
+        raise SystemExit(__doc__)
+    if set(parts) != {"latency"}:
+        program("barman")
+    if "compare" in parts:
+        program("pgbackrest")
+    print(f"backups of PostgreSQL {MAJOR}, pgbench at scale {SCALE}, {RUNS} runs of each in turn", flush=True)
+    if "compare" in parts:
+        compare()
+    if set(parts) == {"compare"}:
+        return
+    with filled(SCALE) as (cluster, folder):
+        run = partial(bench, cluster, "-c", "8", "-j", "2")
+        if "latency" in parts:
+            Haop(cluster).back_up(full=True)
+            backup_costs.latency(cluster, partial(run, "-T", "30", "-R", "200"), RUNS)
+        if "archiving" in parts:
+            costs = backup_costs.archiving(cluster, Barman(cluster, folder), partial(run, "-T", "12"), RUNS)
+            keep("archiving", costs)
+
+
+def compare() -> None:
+    """Memory at a tenth of the size and at the whole, in a round that also warms up; then times and bytes."""
+    with three_sides(max(SCALE // 10, 1)) as (cluster, sides):
+        small = rounds(cluster, sides, memory, 1)
+    with three_sides(SCALE) as (cluster, sides):
+        large, timed = rounds(cluster, sides, memory, 1), rounds(cluster, sides, seconds, RUNS)
+    for step, aim in (("full", 1.1), ("incremental", None), ("restore", 1.1), ("stored", 1.2)):
+        print(f"\n{step}")
+        medians = {name: statistics.median(values) for name, values in timed[step].items()}
+        for name, values in timed[step].items():
+            if step == "stored":
+                print(f"  {name:44} {medians[name]:7.1f} MiB")
+            else:
+                show(name, values)
+        if aim:
+            ratio("to the best peer", medians["haop"], min(medians["Barman"], medians["pgBackRest"]), aim)
+        keep(step, medians)
+    for step in ("full", "restore"):
+        print(f"\npeak memory, {step}: at a tenth of the size, and at the whole")
+        peaks = {name: (*small[step][name], *values) for name, values in large[step].items()}
+        for name, (tenth, whole) in peaks.items():
+            print(f"  {name:44} {tenth:7.0f} MiB {whole:7.0f} MiB")
+        keep(f"memory-{step}", peaks)
+
+
+def keep(row: str, cells: Mapping[str, Cell]) -> None:
+    """Record a row, unless this only tries out the script."""
+    if SCALE == FULL_SCALE:
+        for side, cell in cells.items():
+            record("backup", side, {row: cell})
 
 
 @contextmanager
-def peer(cluster: Cluster, barman: str, folder: Path) -> Iterator[tuple[str, ...]]:
-    """Barman, with a receiver of its own; the beginning of each command."""
-    primary, home = support.primary_of(cluster), folder / "barman"
-    home.mkdir()
-    endpoint = cluster.runtime.endpoint(primary)
-    conf = folder / "barman.conf"
-    conf.write_text(_CONF.format(
-        user="root", home=home, host=endpoint.host, port=endpoint.port, password=cluster.accounts.admin.password,
-        bindir=installation(MAJOR).bindir,
-    ))  # fmt: skip
-    conf.chmod(0o600)
-    ask = (barman, "-c", str(conf))
-    for words in (("receive-wal", "--create-slot", "shop"), ("cron",)):
-        subprocess.run((*ask, *words), check=True, stdout=subprocess.DEVNULL)
-    with receiving(home):
-        # Its receiver may begin only after the segment that this waits for.
-        switch = (*ask, "switch-wal", "--force", "--archive", "--archive-timeout", "5", "shop")
-        wait_until(
-            lambda: not subprocess.run(switch, check=False, capture_output=True).returncode,
-            deadline=60, waiting_for="Barman to receive WAL",
-        )  # fmt: skip
-        yield ask
+def filled(scale: int, **parameters: str) -> Iterator[tuple[Cluster, Path]]:
+    """A running cluster with a repository and pgbench's tables, and a folder on the same disk."""
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", postgres=MAJOR, parameters=_DEFAULTS | parameters)
+        cluster = with_repository(made, folder / "backups")
+        with support.running(cluster):
+            bench(cluster, "-i", "-q", "-s", str(scale))
+            yield cluster, folder
 
 
 @contextmanager
-def receiving(home: Path) -> Iterator[None]:
-    """Until the end, Barman's receiver of WAL runs below `home`."""
-
-    def found() -> list[psutil.Process]:
-        each = (process for process in psutil.process_iter(["cmdline"]) if process.info["cmdline"])
-        return [process for process in each if str(home) in " ".join(process.info["cmdline"])]
-
-    wait_until(found, deadline=30, waiting_for="Barman's receiver")
-    try:
-        yield
-    finally:
-        for process in found():
-            process.kill()
+def three_sides(scale: int) -> Iterator[tuple[Cluster, Mapping[str, Side]]]:
+    """One server, from which all three get WAL. The standby is stopped: haop would read its backups from there."""
+    with filled(scale, archive_mode="on", archive_command="true") as (cluster, folder):
+        (standby,) = {node.name for node in cluster.project.spec.nodes} - {support.primary_of(cluster)}
+        cluster.runtime.stop(standby)
+        barman = Barman(cluster, folder)
+        with barman.receiving():
+            yield cluster, {"haop": Haop(cluster), "Barman": barman, "pgBackRest": PgBackRest(cluster, folder)}
 
 
-def sides(cluster: Cluster, ask: tuple[str, ...], folder: Path) -> None:
-    """Full and incremental backups, and restores."""
-    haop = (HAOP, "-C", str(cluster.project.root), "backup")
-    for title, ours, theirs in (
-        ("full", (*haop, "--full"), (*ask, "backup", "--wait", "shop")),
-        ("incremental", haop, (*ask, "backup", "--wait", "--incremental", "latest", "shop")),
-    ):
-        print(f"\n{title} backup", flush=True)
-        medians = in_turn({"haop": partial(timed, ours), "Barman": partial(timed, theirs)}, RUNS)
-        compare(title, medians)
-    print("\nrestore, until a server answers", flush=True)
-    medians = in_turn(
-        {"haop": partial(restored, cluster), "Barman": partial(recovered, cluster, ask, folder / "recovered")}, RUNS
-    )
-    compare("restore", medians)
+def bench(cluster: Cluster, *words: str) -> str:
+    """Run pgbench against the primary."""
+    endpoint = cluster.runtime.endpoint(support.primary_of(cluster))
+    return pgbench(endpoint, cluster.accounts.application, *words, major=MAJOR)
 
 
-def compare(title: str, medians: Mapping[str, float]) -> None:
-    """Print the ratio, and record both sides."""
-    ratio(title, medians["haop"], medians["Barman"], 1.1)
-    for side, seconds in medians.items():
-        record("backup", side, {title: seconds})
+def rounds(cluster: Cluster, sides: Mapping[str, Side], meter: Meter, runs: int) -> Figures:
+    """Each side restores its full backup at once: so none has to replay the WAL of another's turn."""
+    found: Figures = defaultdict(lambda: defaultdict(list))
+    for _ in range(runs):
+        for name, side in sides.items():
+            settle(cluster, side)
+            with meter(found["full"][name]):
+                side.back_up(full=True)
+            files = (path for path in side.newest().rglob("*") if path.is_file())
+            found["stored"][name].append(sum(path.stat().st_size for path in files) / _MIB)
+            settle(cluster, side)
+            with ExitStack() as server, meter(found["restore"][name]):  # the server's end is not measured
+                server.enter_context(serving(cluster, side.restore()))
+            side.discard()
+            bench(cluster, "-n", "-t", str(_CHANGES))
+            settle(cluster, side)
+            with meter(found["incremental"][name]):
+                side.back_up(full=False)
+    return found
 
 
-def timed(argv: tuple[str, ...]) -> float:
-    """Seconds of a whole command."""
+def settle(cluster: Cluster, side: Side) -> None:
+    """Write what is left of the steps before, so that the next does not wait for it."""
+    support.sql(cluster, support.primary_of(cluster), "CHECKPOINT")
+    side.settle()
+    os.sync()
+
+
+@contextmanager
+def seconds(found: list[float]) -> Iterator[None]:
+    """The time of a block."""
     begun = time.perf_counter()
-    succeeds(argv)
-    return time.perf_counter() - begun
+    yield
+    found.append(time.perf_counter() - begun)
 
 
-def restored(cluster: Cluster) -> float:
-    """By haop, to the latest state; the copy is deleted."""
-    store = Store.of(cluster)
-    chosen, answered = backups.choose(store.read(), Target()), [0.0]
+@contextmanager
+def memory(found: list[float]) -> Iterator[None]:
+    """The highest sum of the RSS of the processes that a block starts, in MiB. To look costs time."""
+    own, done = psutil.Process(), threading.Event()
+    before = set(own.children())
 
-    def say(step: str) -> None:
-        if step == "the copy accepts connections":
-            answered[0] = time.perf_counter()
+    def watch() -> float:
+        peak = 0
+        while not done.wait(0.01):
+            peak = max(peak, sum(resident(child) for child in set(own.children()) - before))
+        return peak / _MIB
 
-    begun = time.perf_counter()
-    for _ in backup.recovered(store, chosen, say, "true"):
-        pass
-    return answered[0] - begun
-
-
-def recovered(cluster: Cluster, ask: tuple[str, ...], place: Path) -> float:
-    """By Barman, to the end of its WAL; the copy is deleted."""
-    run_as, bindir = support.local(cluster).run_as, installation(MAJOR).bindir
-    shutil.rmtree(place, ignore_errors=True)
-    begun = time.perf_counter()
-    succeeds((*ask, "recover", "--target-action", "promote", "--target-tli", "latest", "shop", "latest", str(place)))
-    for path in (place, *place.rglob("*")):
-        os.chown(path, run_as.uid, run_as.gid, follow_symlinks=False)
-    port = support.free_ports(1)
-    with subprocess.Popen(
-        (str(bindir / "postgres"), "-D", str(place), "-p", str(port), "-c", f"unix_socket_directories={place}",
-         "-c", "hot_standby=off"),
-        user=run_as.uid, group=run_as.gid, extra_groups=[], cwd="/", stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-    ) as server:  # fmt: skip
-        ready = (str(bindir / "pg_isready"), "-q", "-h", "127.0.0.1", "-p", str(port))
-        wait_until(
-            lambda: server.poll() is not None or not subprocess.run(ready, check=False).returncode,
-            deadline=600, pause=0.1, waiting_for="it",
-        )  # fmt: skip
-        if server.poll() is not None:
-            raise SystemExit("PostgreSQL does not start with what Barman has restored")
-        seconds = time.perf_counter() - begun
-        server.terminate()
-    return seconds
+    with ThreadPoolExecutor(1) as pool:
+        watching = pool.submit(watch)
+        try:
+            yield
+        finally:
+            done.set()
+    found.append(watching.result())
 
 
-def beside(cluster: Cluster, run: Callable[[], str]) -> None:
-    """The write latency of a steady application, without a restore and beside one after the other."""
-    print("\naverage latency of 200 transactions a second", flush=True)
-    latencies: Mapping[str, list[float]] = {"alone": [], "beside restores": []}
-    store, until = Store.of(cluster), threading.Event()
-
-    def restore() -> None:
-        while not until.is_set():
-            store.run("try")
-
-    for _ in range(RUNS):
-        for name, found in latencies.items():
-            until.clear()
-            os.sync()  # else what the benchmark has written before would be waited for
-            with ThreadPoolExecutor(1) as pool:
-                restoring = pool.submit(restore) if name != "alone" else None
-                match = re.search(r"latency average = ([\d.]+)", run())
-                until.set()
-                if restoring:
-                    restoring.result()
-            assert match
-            found.append(float(match[1]))
-    alone, with_restores = (statistics.median(found) for found in latencies.values())
-    print(f"  {alone:.2f} ms and {with_restores:.2f} ms: {100 * (with_restores / alone - 1):.0f} % more (aim: 10 %)")
-
-
-def load(cluster: Cluster, ask: tuple[str, ...], home: Path, run: Callable[[], str]) -> None:
-    """What archiving costs a saturating pgbench, beside a receiver of Barman's."""
-    print("\ntransactions per second, without an archive and with one", flush=True)
-    rates: Mapping[str, list[float]] = {"without": [], "haop": [], "Barman": []}
-    cluster.runtime.stop("backup")
-    for turn in range(RUNS):
-        for name in (*rates, *rates)[turn % 3 : turn % 3 + 3]:  # a checkpoint may come with the same one each time
-            with ExitStack() as archiving:
-                if name == "haop":
-                    cluster.runtime.start(cluster.services()["backup"])
-                    archiving.callback(cluster.runtime.stop, "backup")
-                elif name == "Barman":
-                    archiving.enter_context(subprocess.Popen((*ask, "-q", "receive-wal", "shop")))
-                    archiving.enter_context(receiving(home))
-                # What was written without a receiver arrives first.
-                wait_until(partial(caught_up, cluster, 1 + (name != "without")), deadline=120, waiting_for="receivers")
-                match = re.search(r"tps = ([\d.]+)", run())
-                assert match
-                rates[name].append(float(match[1]))
-    medians = {name: statistics.median(found) for name, found in rates.items()}
-    for name, found in rates.items():
-        less = 100 * (1 - medians[name] / medians["without"])
-        print(f"  {name}: {medians[name]:.0f} [{min(found):.0f} to {max(found):.0f}], {less:.1f} % less")
-        if name != "without":
-            record("backup", name, {"archiving": less})
-    print("  aim: at most 3 % less")
-
-
-def caught_up(cluster: Cluster, receivers: int) -> bool:
-    """Whether so many receivers of WAL have almost all of it."""
-    near = "SELECT count(*) FROM pg_stat_replication WHERE pg_current_wal_lsn() - sent_lsn < 2^20"
-    return support.sql(cluster, support.primary_of(cluster), near) == [(receivers,)]
+def resident(root: psutil.Process) -> int:
+    """Bytes of a process and all below it, without PostgreSQL's servers."""
+    total = 0
+    with suppress(psutil.NoSuchProcess):
+        for process in (root, *root.children(recursive=True)):
+            with suppress(psutil.NoSuchProcess):
+                # Between fork and exec, a child of Python would count its parent's memory once more.
+                forked = process.name() != "sh" and process.cmdline() == psutil.Process(process.ppid()).cmdline()
+                if not forked and process.name() != "postgres":
+                    total += process.memory_info().rss
+    return total
 
 
 if __name__ == "__main__":

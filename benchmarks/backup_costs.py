@@ -1,0 +1,74 @@
+"""The parts of `benchmarks.backup` that measure what backups cost the application."""
+
+import os
+import re
+import statistics
+import threading
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+
+from benchmarks.backup_sides import Barman
+from haop.backup.service import BackupService
+from haop.operations.cluster import Cluster
+from haop.waiting import wait_until
+from tests import support
+
+
+def latency(cluster: Cluster, run: Callable[[], str], runs: int) -> None:
+    """The write latency of a steady application, without a restore and beside one after the other."""
+    print("\naverage latency of 200 transactions a second", flush=True)
+    latencies: Mapping[str, list[float]] = {"alone": [], "beside restores": []}
+    store, until = BackupService.of(cluster), threading.Event()
+
+    def restore() -> None:
+        while not until.is_set():
+            store.run("try")
+
+    for _ in range(runs):
+        for name, found in latencies.items():
+            until.clear()
+            os.sync()  # else what the benchmark has written before would be waited for
+            with ThreadPoolExecutor(1) as pool:
+                restoring = pool.submit(restore) if name != "alone" else None
+                match = re.search(r"latency average = ([\d.]+)", run())
+                until.set()
+                if restoring:
+                    restoring.result()
+            assert match
+            found.append(float(match[1]))
+    alone, with_restores = (statistics.median(found) for found in latencies.values())
+    print(f"  {alone:.2f} ms and {with_restores:.2f} ms: {100 * (with_restores / alone - 1):.0f} % more (aim: 10 %)")
+
+
+def archiving(cluster: Cluster, barman: Barman, run: Callable[[], str], runs: int) -> dict[str, float]:
+    """The per cent of its throughput that archiving costs a saturating pgbench: haop's, and a receiver of Barman's."""
+    print("\ntransactions per second, without an archive and with one", flush=True)
+    rates: Mapping[str, list[float]] = {"without": [], "haop": [], "Barman": []}
+    cluster.runtime.stop("backup")
+    for turn in range(runs):
+        for name in (*rates, *rates)[turn % 3 : turn % 3 + 3]:  # a checkpoint may come with the same one each time
+            with ExitStack() as receivers:
+                if name == "haop":
+                    cluster.runtime.start(cluster.services()["backup"])
+                    receivers.callback(cluster.runtime.stop, "backup")
+                elif name == "Barman":
+                    receivers.enter_context(barman.receiving())
+                # What was written without a receiver arrives first.
+                wait_until(partial(_caught_up, cluster, 1 + (name != "without")), deadline=120, waiting_for="receivers")
+                match = re.search(r"tps = ([\d.]+)", run())
+                assert match
+                rates[name].append(float(match[1]))
+    medians = {name: statistics.median(found) for name, found in rates.items()}
+    less = {name: 100 * (1 - median / medians["without"]) for name, median in medians.items()}
+    for name, found in rates.items():
+        print(f"  {name}: {medians[name]:.0f} [{min(found):.0f} to {max(found):.0f}], {less[name]:.1f} % less")
+    print("  aim: at most 3 % less")
+    return {name: share for name, share in less.items() if name != "without"}
+
+
+def _caught_up(cluster: Cluster, receivers: int) -> bool:
+    """Whether so many receivers of WAL have almost all of it."""
+    near = "SELECT count(*) FROM pg_stat_replication WHERE pg_current_wal_lsn() - sent_lsn < 2^20"
+    return support.sql(cluster, support.primary_of(cluster), near) == [(receivers,)]

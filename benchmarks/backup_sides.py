@@ -1,0 +1,276 @@
+"""The sides of `benchmarks.backup`: haop, Barman and pgBackRest, each with zstd at level 3 and one worker."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Protocol
+
+import psutil
+
+from benchmarks.timing import HAOP, succeeds
+from haop.backup.recovery import discard_unplaced
+from haop.backup.service import BackupService
+from haop.operations.cluster import Cluster
+from haop.postgres.binaries import installation
+from haop.progress import UNSEEN
+from haop.runtimes.base import RESTORED
+from haop.waiting import wait_until
+from tests import support
+
+MAJOR = 18
+# What `haop restore` does until it replaces the data of a node. A process of its own, as the peers have to start one.
+_RESTORE = """
+import sys
+from pathlib import Path
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
+from haop.operations.cluster import Cluster
+from haop.progress import UNSEEN
+from haop.project import load
+Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), UNSEEN).beside(sys.argv[2], UNSEEN, "primary", "")
+"""
+_BARMAN = """
+[barman]
+barman_user = {user}
+barman_home = {home}
+log_file = {home}/log
+[shop]
+conninfo = dbname=postgres host={host} port={port} user=postgres
+streaming_conninfo = host={host} port={port} user=postgres
+backup_method = postgres
+backup_compression = zstd
+backup_compression_level = 3
+backup_compression_workers = 1
+compression = zstd
+compression_level = 3
+streaming_archiver = on
+slot_name = barman
+create_slot = auto
+immediate_checkpoint = true
+path_prefix = {bindir}
+staging_path = {home}
+staging_location = local
+"""
+_PGBACKREST = """
+[global]
+repo1-path={home}
+lock-path={home}/lock
+spool-path={home}/spool
+log-level-file=off
+compress-type=zst
+compress-level=3
+process-max=1
+start-fast=y
+[shop]
+pg1-path={data}
+pg1-port={port}
+pg1-user=postgres
+"""
+
+
+class Side(Protocol):
+    """A tool that backs up the primary."""
+
+    def settle(self) -> None:
+        """Do what the tool does between backups; it is not timed."""
+
+    def back_up(self, *, full: bool) -> None:
+        """Take a backup, and wait until its WAL is in the archive."""
+
+    def newest(self) -> Path:
+        """The folder of the full backup that was just taken."""
+
+    def restore(self) -> Path:
+        """Make a data directory with which a server reaches the latest state."""
+
+    def discard(self) -> None:
+        """Delete that data directory."""
+
+
+class Haop:
+    """The cluster's own backups."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        """Its backup service runs."""
+        self._cluster, self._node = cluster, support.primary_of(cluster)
+        self._backups = Path(BackupService.of(cluster).archive.repository) / "backups"
+        self._copy = Path(f"{_data(cluster)}.{RESTORED}")
+
+    def settle(self) -> None:
+        """Nothing: its service runs all the time."""
+
+    def back_up(self, *, full: bool) -> None:
+        """See `Side`."""
+        succeeds((HAOP, "-C", str(self._cluster.project.root), "backup", *(["--full"] if full else [])))
+
+    def newest(self) -> Path:
+        """See `Side`."""
+        return max(self._backups.glob("[0-9]*Z"))
+
+    def restore(self) -> Path:
+        """It is recovered already, and flushed."""
+        succeeds((sys.executable, "-c", _RESTORE, str(self._cluster.project.root), self._node))
+        return self._copy
+
+    def discard(self) -> None:
+        """See `Side`."""
+        discard_unplaced(self._cluster, UNSEEN)
+
+
+class _Peer:
+    """A program that runs as the servers' user, with a folder of its own."""
+
+    def __init__(self, cluster: Cluster, home: Path, conf: str, *argv: str) -> None:
+        """`argv` begins each command; the path of the configuration follows it."""
+        self._cluster, self._home, self._copy = cluster, home, home / "restored"
+        run_as, endpoint = support.local(cluster).run_as, cluster.runtime.endpoint(support.primary_of(cluster))
+        home.mkdir()
+        os.chown(home, run_as.uid, run_as.gid)
+        (home / "conf").write_text(conf.format(
+            user=run_as.name, home=home, host=endpoint.host, port=endpoint.port, data=_data(cluster),
+            bindir=installation(MAJOR).bindir,
+        ))  # fmt: skip
+        self._argv = (*argv, str(home / "conf"))
+        self._environment = {"HOME": str(home), "PGHOST": endpoint.host, "PGPASSWORD": cluster.accounts.admin.password}
+
+    def _start(self, *words: str, output: int = subprocess.PIPE) -> "subprocess.Popen[str]":
+        return _start(self._cluster, (*self._argv, *words), output, **self._environment)
+
+    def _run(self, *words: str) -> None:
+        process = self._start(*words)
+        said, _ = process.communicate()
+        if process.returncode:
+            raise SystemExit(f"{self._argv[0]} {' '.join(words)} ended with code {process.returncode}: {said[-1500:]}")
+
+    def discard(self) -> None:
+        """See `Side`."""
+        shutil.rmtree(self._copy)
+
+
+class Barman(_Peer):
+    """With pg_basebackup and pg_receivewal."""
+
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        """It gets WAL only while it is `receiving`."""
+        super().__init__(cluster, folder / "barman", _BARMAN, program("barman"), "-c")
+
+    @contextmanager
+    def receiving(self) -> Iterator[None]:
+        """Until the end, its receiver of WAL runs."""
+        streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'barman_receive_wal'"
+        primary = support.primary_of(self._cluster)
+        with self._start("receive-wal", "shop", output=subprocess.DEVNULL) as receiver:
+            parent = psutil.Process(receiver.pid)
+            try:
+                wait_until(
+                    lambda: support.sql(self._cluster, primary, streams), deadline=60, waiting_for="Barman's receiver"
+                )
+                yield
+            finally:
+                for process in (parent, *parent.children(recursive=True)):
+                    with suppress(psutil.NoSuchProcess):
+                        process.kill()
+
+    def settle(self) -> None:
+        """What `barman cron` does each minute. Before its first backup it demands one archived segment."""
+        if not any(self._home.glob("shop/wals/*/*")):
+            self._run("switch-wal", "--force", "--archive", "shop")
+        self._run("archive-wal", "shop")
+
+    def back_up(self, *, full: bool) -> None:
+        """See `Side`."""
+        self._run("backup", "--wait", *([] if full else ["--incremental", "latest"]), "shop")
+
+    def newest(self) -> Path:
+        """See `Side`."""
+        return max(self._home.glob("shop/base/*"))
+
+    def restore(self) -> Path:
+        """See `Side`."""
+        self._run("restore", "--target-action", "promote", "--target-tli", "latest", "shop", "latest", str(self._copy))
+        return self._copy
+
+
+class PgBackRest(_Peer):
+    """It reads the data directory itself, and gets WAL from `archive_command`."""
+
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        """The primary must have `archive_mode` on; from now on it archives here."""
+        super().__init__(
+            cluster, folder / "pgbackrest", _PGBACKREST, program("pgbackrest"), "--stanza=shop", "--config"
+        )
+        self._run("stanza-create")
+        primary = support.primary_of(cluster)
+        support.sql(cluster, primary, f"ALTER SYSTEM SET archive_command = '{' '.join(self._argv)} archive-push %p'")
+        support.sql(cluster, primary, "SELECT pg_reload_conf()")
+        self._run("check")
+
+    def settle(self) -> None:
+        """Nothing: the server calls it."""
+
+    def back_up(self, *, full: bool) -> None:
+        """See `Side`."""
+        self._run("backup", f"--type={'full' if full else 'incr'}")
+
+    def newest(self) -> Path:
+        """See `Side`."""
+        return max(self._home.glob("backup/shop/*F"))
+
+    def restore(self) -> Path:
+        """See `Side`."""
+        self._run("restore", f"--pg1-path={self._copy}")
+        return self._copy
+
+
+def program(name: str) -> str:
+    """The path of a peer.
+
+    Raises:
+        SystemExit: it is not installed.
+    """
+    if not (found := shutil.which(name)):
+        raise SystemExit(f"{name} is not in PATH; the docstring of benchmarks/backup.py says how to install it")
+    return found
+
+
+@contextmanager
+def serving(cluster: Cluster, data: Path) -> Iterator[None]:
+    """From when a server with a restored data directory has ended its recovery and accepts connections.
+
+    Raises:
+        SystemExit: it does not start.
+    """
+    bindir, port = installation(MAJOR).bindir, str(support.free_ports(1))
+    settings = ("hot_standby=off", "archive_mode=off", "listen_addresses=127.0.0.1", "unix_socket_directories=")
+    argv = (str(bindir / "postgres"), "-D", str(data), "-p", port, *(f"--{each}" for each in settings))
+    ready = (str(bindir / "pg_isready"), "-q", "-h", "127.0.0.1", "-p", port)
+    with tempfile.TemporaryFile("w+") as log, _start(cluster, argv, log.fileno()) as server:
+        try:
+            wait_until(
+                lambda: server.poll() is not None or not subprocess.run(ready, check=False).returncode,
+                deadline=600, pause=0.05, waiting_for=f"the server of {data}",
+            )  # fmt: skip
+            if server.poll() is not None:
+                log.seek(0)
+                raise SystemExit(f"PostgreSQL does not start with {data}: {log.read()[-1500:]}")
+            yield
+        finally:
+            server.terminate()
+
+
+def _start(cluster: Cluster, argv: tuple[str, ...], output: int, **environment: str) -> "subprocess.Popen[str]":
+    run_as = support.local(cluster).run_as
+    user, group, groups = (run_as.uid, run_as.gid, list[int]()) if run_as.switches else (None, None, None)
+    return subprocess.Popen(
+        argv, user=user, group=group, extra_groups=groups, cwd="/", env={"PATH": os.environ["PATH"], **environment},
+        stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, text=True,
+    )  # fmt: skip
+
+
+def _data(cluster: Cluster) -> Path:
+    return Path(str(support.sql(cluster, support.primary_of(cluster), "SHOW data_directory")[0][0]))
