@@ -23,7 +23,7 @@ _ANSWER_SECONDS = 600.0  # to hand over or drop thousands of tables
 
 @dataclass(frozen=True, slots=True)
 class Loader:
-    """Who loads, and who owns the result."""
+    """The login that loads the tables, and the role that owns them."""
 
     login: Login
     owner: str

@@ -56,7 +56,7 @@ def restore(haop, cluster, *arguments):
 
 
 @pytest.mark.core
-def test_what_acts_before_its_commit_is_not_restored(shared, haop):
+def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop):
     ask(shared, "CREATE DATABASE other")
     ask(shared, "CREATE SEQUENCE numbers START 500")
     ask(shared, "BEGIN; SAVEPOINT a; INSERT INTO ledger VALUES (-1); PREPARE TRANSACTION 'open: 2099-01-01 00:00:00.0'")

@@ -92,7 +92,7 @@ def test_the_last_backup_before_the_target_comes_first(target, backups):
 
 
 @pytest.mark.parametrize("target", [at(0.5), at(21), Target(lsn=Lsn(5)), Target(lsn=Lsn(99 * SIZE))])
-def test_what_is_outside_is_refused_with_what_is_possible(target):
+def test_an_unreachable_target_is_refused_with_the_restorable_ranges(target):
     with pytest.raises(Refused) as refused:
         way(repository(), target)
     assert refused.value.hint.count(" to ") == 2
@@ -145,7 +145,7 @@ END = Lsn(9 * SIZE + 800)
         (Target(lsn=Lsn(END.position + 8)), 0, Scan(end=END), "", "the archived WAL ends at"),
     ],
 )
-def test_what_is_missing_before_the_target_is_named(target, backup, scan, more, missing):
+def test_missing_or_damaged_wal_before_the_target_is_reported(target, backup, scan, more, missing):
     found = repository(more)
     chosen = way(found, target)
     used = chosen.backups[backup]
