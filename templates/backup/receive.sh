@@ -113,7 +113,7 @@ is_current() {
     read -r _ timeline written _ <<ANSWER
 $answer
 ANSWER
-    for _ in 1 2 3 4 5; do
+    for _ in $(seq 20); do
         now=$(received) || return 1
         if [ ! -d "$wal" ] || [ -z "$now" ]; then return 1; fi
         if [ "$(position "$now")" -ge "$(position "$written")" ]; then
@@ -122,7 +122,7 @@ ANSWER
             echo "$confirmed" | put "$repository/current" 2>/dev/null
             return
         fi
-        sleep 0.5
+        sleep 0.1
     done
     return 1
 }

@@ -203,7 +203,7 @@ replay() {
             if [ "$purpose" = standby ] && [ "$status" -eq 0 ]; then return; fi
             refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)"
         fi
-        sleep 0.05
+        sleep 0.02
     done
 }
 

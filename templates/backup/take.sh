@@ -50,8 +50,8 @@ copy() {  # the kind of server, further options
     shift
     set -- --no-password --dbname "$(any "$from")" --format tar --checkpoint fast --wal-method none --label "$id" --no-sync "$@"
     rm -rf "$new"
-    # Twice as fast as through pipes; not every build of PostgreSQL has zstd.
-    if [ "$packed" != zst ] || ! "${bin}pg_basebackup" --pgdata "$new" --compress client-zstd:3 "$@" 2>/dev/null; then
+    # The server spends less on compressing the data than on encrypting them for the way. Not every build has zstd.
+    if [ "$packed" != zst ] || ! "${bin}pg_basebackup" --pgdata "$new" --compress server-zstd:3 "$@" 2>/dev/null; then
         copy_through_pipes "$@" || return 1
     fi
     sums=$(checksums "$new") && printf '%s\n' "$sums" >"$new/checksums"
