@@ -5,6 +5,7 @@ versions do not pass it. They are signed again with the same keys, so a client t
 """
 
 import ipaddress
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -39,21 +40,21 @@ def authority(folder: Path, cluster: str) -> Path:
     return path
 
 
-def issue(folder: Path, node: str, address: str | None = None) -> tuple[str, str]:
+def issue(folder: Path, node: str, address: str | None = None, names: Sequence[str] = ()) -> tuple[str, str]:
     """The certificate and key of a node as PEM texts; created if they are missing.
 
     They are valid for the node's name, its name on the replication network of a Compose stack, localhost and 127.0.0.1.
-    With an address, also for that, and to prove the node to other servers.
+    With an address, also for that, and to prove the node to other servers. `names` are those of the endpoint.
 
     Raises:
         HaopError: the node has no certificate, and the authority's key is missing.
     """
     path, key_path = folder / f"{node}.crt", folder / f"{node}.key"
     issuer, exists = _read(folder / "ca.crt"), path.exists() and key_path.exists()
-    if not (exists and _current(_read(path), issuer) and _is_for(_read(path), address)):
+    if not (exists and _current(_read(path), issuer) and _is_for(_read(path), [*filter(None, [address]), *names])):
         if (folder / "ca.key").exists():
             key = _read_key(key_path) if exists else _new_key(key_path)
-            _write(path, _signed(node, address, key, issuer, _read_key(folder / "ca.key")))
+            _write(path, _signed(node, key, issuer, _read_key(folder / "ca.key"), address=address, names=names))
         elif not exists:
             hint = "restore .haop/tls from your backup, or from the folder that this project was copied from"
             raise HaopError(f"no certificate for {node}: {folder / 'ca.key'} is missing", hint=hint)
@@ -84,9 +85,9 @@ def _current(certificate: x509.Certificate, issuer: x509.Certificate | None = No
     return certificate.not_valid_after_utc > datetime.now(UTC) + _RENEW_BEFORE
 
 
-def _is_for(certificate: x509.Certificate, address: str | None) -> bool:
+def _is_for(certificate: x509.Certificate, addresses: Sequence[str]) -> bool:
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    return address is None or _alternative(address) in names
+    return all(_alternative(address) in names for address in addresses)
 
 
 def _alternative(address: str) -> x509.GeneralName:
@@ -107,10 +108,10 @@ def _signed_authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.
 
 
 def _signed(
-    node: str, address: str | None, key: ec.EllipticCurvePrivateKey, issuer: x509.Certificate,
-    issuer_key: ec.EllipticCurvePrivateKey,
+    node: str, key: ec.EllipticCurvePrivateKey, issuer: x509.Certificate, issuer_key: ec.EllipticCurvePrivateKey, *,
+    address: str | None, names: Sequence[str],
 ) -> x509.Certificate:  # fmt: skip
-    places = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *([address] if address else [])])
+    places = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *filter(None, [address]), *names])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if address else [])]
     builder = (
         _builder(_name(node), issuer.subject, key, issuer_key)

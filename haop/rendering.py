@@ -82,14 +82,15 @@ def compose(
         "compose": spec.compose,
         "shared_environment": {name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
         "node": nodes[0],
-        "services": list(services.values()),
+        "services": [service for service in services.values() if not service.is_guest],
+        "guest": next((service for service in services.values() if service.is_guest), None),
         "places": places,
         "session": session.options(session.own(spec.postgres)),
         "database": spec.database,
         "owner": spec.owner,
         "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
     }
-    names = ["compose.yaml", "health.sh", "new_cluster.sh"]
+    names = ["compose.yaml", "health.sh", "new_cluster.sh", *(["endpoint/service.yaml"] if spec.guests else [])]
     roles = {"roles.sql": (Path(__file__).parent / "postgres/sql/roles.sql").read_text(encoding="utf-8")}
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     return {**_rendered(names, values), **roles, **{n: path.read_text(encoding="utf-8") for n, path in copies.items()}}
@@ -118,7 +119,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
     toml = environment.get_template("haop.toml.j2").render(
         name=spec.name, postgres=spec.postgres, runtime=spec.runtime, engine=spec.engine, durability=spec.durability,
         database=spec.database, owner=spec.owner, nodes=spec.nodes, parameters=spec.parameters,
-        require_tls=spec.require_tls, places=spec.places,
+        require_tls=spec.require_tls, places=spec.places, endpoint=spec.endpoint,
         bindir=spec.local.bindir, image=spec.compose.image, sidecars=spec.sidecars, kinds=[kind.name for kind in KINDS],
     )  # fmt: skip
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
@@ -138,9 +139,10 @@ def unit(values: Mapping[str, object]) -> str:
     return _rendered(["guard.service"], values)["guard.service"]
 
 
-def haproxy(values: Mapping[str, object]) -> str:
-    """The configuration of a proxy that leads to the primary."""
-    return _rendered(["haproxy.cfg"], values)["haproxy.cfg"]
+def haproxy(values: Mapping[str, object]) -> dict[str, str]:
+    """The files of the endpoint on a host, by name."""
+    files = _rendered(["endpoint/haproxy.cfg", "endpoint/wait.lua"], values)
+    return {name.removeprefix("endpoint/"): text for name, text in files.items()}
 
 
 def manifest(values: Mapping[str, object]) -> str:

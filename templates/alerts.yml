@@ -137,6 +137,30 @@ groups:
           summary: "The certificate of {{ $labels.server }} ends in {{ $value | humanizeDuration }}: clients will refuse it"
           description: >-
             Renew it with haop up. If it has expired already, run haop down, then haop up.
+      - alert: HaopEndpointDown
+        expr: haop_finding{code="endpoint-refused"} == 1 or haop_finding{code="addon-down", node="endpoint"} == 1
+        for: 90s
+        labels: {severity: critical}
+        annotations:
+          summary: The application cannot write through the endpoint
+          description: >-
+            HAProxy is stopped or paused, or cannot log in to the nodes. Read haop logs --node endpoint, then run haop up.
+      - alert: HaopEndpointRestarted
+        expr: haop_finding{code="endpoint-restarted"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The endpoint died, and was started again
+          description: >-
+            Its clients were disconnected once. Find the reason, such as a lack of memory, with haop events and haop logs
+            --node endpoint.
+      - alert: HaopWritesToStandby
+        expr: haop_finding{code="writes-to-standby"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: An application keeps writing to a standby
+          description: >-
+            Its writes fail. Give it the address that haop dsn prints, or that of the endpoint.
       - alert: HaopPoolerRefused
         expr: haop_finding{code="pooler-refused"} == 1 or haop_finding{code="addon-down", node="pooler"} == 1
         for: 90s
@@ -216,7 +240,7 @@ groups:
           description: >-
             The newest writes have no backup. Find the reason, such as a full disk, with haop logs --node backup.
       - alert: HaopFinding
-        expr: haop_finding{severity="error", code!~"no-primary|two-primaries|guard-absent|not-streaming|lagging|sync-unsatisfied|slot-inactive|backup-behind|pooler-refused"} == 1
+        expr: haop_finding{severity="error", code!~"no-primary|two-primaries|guard-absent|not-streaming|lagging|sync-unsatisfied|slot-inactive|backup-behind|endpoint-refused|pooler-refused"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -8,11 +8,13 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from haop.model.proxy import ProxySpec
 from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.project import Project, load
 from haop.sidecars.backup import Archive
+from haop.sidecars.endpoint import endpoints
 from haop.sidecars.monitoring import Monitoring
 from haop.sidecars.offsite import Offsite
 from haop.sidecars.pooler import Pooler
@@ -36,7 +38,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
             spec = ClusterSpec(
                 name="shop", postgres=major, runtime=runtime, durability=durability, parameters={},
                 nodes=(NodeSpec("db1", 5432, adopted if runtime == "compose" else None), NodeSpec("db2", 5433)),
-                sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes},
+                sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes} | endpoints(ProxySpec()),
             )  # fmt: skip
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
     project = initialise(folder / "spread", Wishes(runtime="hosts", engine="patroni")).project
@@ -52,7 +54,7 @@ def rendered(folder: Path) -> list[Path]:
         for name, text in stack.items():
             if name.endswith(".sh") and text not in files:
                 files[text] = folder / variant / name
-                files[text].parent.mkdir(exist_ok=True)
+                files[text].parent.mkdir(parents=True, exist_ok=True)
                 files[text].write_text(text)
     return list(files.values())
 
@@ -82,7 +84,7 @@ def main() -> int:
     hadolint = Path(sys.executable).parent / "hadolint"
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(2) as pool:
         scripts = rendered(Path(folder))
-        if missed := unrendered({path.name for path in scripts}):
+        if missed := unrendered({"/".join(path.relative_to(folder).parts[1:]) for path in scripts}):
             sys.exit(f"not checked: {', '.join(sorted(missed))}; render it in tests/shellcheck.py")
         commands = [
             *(("shellcheck", "--shell=sh", path) for path in scripts),

@@ -122,6 +122,7 @@ def make_project(
     *,
     runtime: str = "local",
     redis: bool = False,
+    endpoint: bool = False,
     nodes: int = 2,
     postgres: int | None = None,
     durability: str = "async",
@@ -156,11 +157,20 @@ def make_project(
     text = text.replace(f"\n{section}", f"{lines}\n{section}")
     for section, wanted in (("guard", guard), ("redis", redis)):
         text = re.sub(rf"(?ms)^(\[{section}\].*?enabled = )(true|false)", rf"\g<1>{str(wanted).lower()}", text, count=1)
+    text = re.sub(r"(?ms)^(# )?\[endpoint\].*?\n\n", endpoint_table(runtime) if endpoint else "", text)
     text = re.sub(r"^metrics = \d+", "# metrics = 0", text, flags=re.MULTILINE)  # two guards may have chosen one port
     if not salvage:
         text = text.replace("# salvage = true ", "salvage = false ")
     config.write_text(re.sub(r"^port = \d+ +# published.*", f"port = {first + nodes}", text, flags=re.MULTILINE))
     return Cluster.of(load(root))
+
+
+def endpoint_table(runtime: str) -> str:
+    """For `haop.toml`; a skip where it cannot run."""
+    if runtime == "local" and not shutil.which("haproxy", path="/usr/sbin:/usr/bin"):
+        is_required = "haproxy" in os.environ.get("HAOP_REQUIRE", "").split(",")
+        (pytest.fail if is_required else pytest.skip)("haproxy is not on this machine")
+    return f"[endpoint]\nport = {free_ports(2)}\n\n"
 
 
 def with_free_port_of_etcd(config: str) -> str:

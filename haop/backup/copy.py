@@ -100,9 +100,8 @@ def _files(source: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
     if "pg_cron" in parameters.get("shared_preload_libraries", ""):
         parameters["cron.launch_active_jobs"] = "off"
     compose = replace(spec.compose, image=old.compose.image)
-    files = rendering.project(
-        replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose, sidecars={})
-    )
+    spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
+    files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
     for key in _ROLES:
         line = f"{key}='{source.secrets.values[key]}'"
         files[ENV] = re.sub(rf"(?m)^{key}=.*", lambda _, line=line: line, files[ENV])  # type: ignore[misc]

@@ -40,6 +40,10 @@ class RunOptions:
         Path | None,
         typer.Option(metavar="FILE", help="SQL that one more client repeats, with the application's rights."),
     ] = None
+    route: Annotated[
+        Literal["direct", "endpoint"] | None,
+        typer.Option(help="How the clients connect; default: through the endpoint if there is one, else to all nodes."),
+    ] = None
     max_outage: Annotated[
         str, typer.Option(metavar="30s", help="Repair the cluster if writes fail for longer than this.")
     ] = "60s"
@@ -81,6 +85,7 @@ class RunOptions:
         return DrillOptions(
             occasion=Occasion(actor(), self.approved_by, self.ticket, self.reason),
             load=Load(writers=self.clients, readers=self.readers, pace=1 / self.rate, script=script),
+            route=self.route,
             max_outage_seconds=max_outage_seconds,
         )
 

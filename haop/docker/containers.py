@@ -272,6 +272,33 @@ class Containers(Contents):
         with translated("list networks"):
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
 
+    def ensure_network(self, name: str) -> None:
+        """Create a network that Compose is not to remove.
+
+        Raises:
+            Refused: another project has one of that name.
+        """
+        with translated(f"create the network {name}"):
+            found = [network for network in self.client.networks(names=[name]) if network["Name"] == name]
+            if not found:
+                self.client.create_network(name, labels={IDENTITY: self.identity or ""})
+            elif (found[0]["Labels"] or {}).get(IDENTITY) != self.identity:
+                hint = "rename the cluster in haop.toml, or remove the network"
+                raise Refused(f"the network {name} exists, and does not belong to this cluster", hint=hint)
+
+    def remove_network(self, name: str) -> None:
+        """Remove a network of this cluster."""
+        with translated(f"remove the network {name}"):
+            for network in self.client.networks(filters={"label": f"{IDENTITY}={self.identity}"}):
+                if network["Name"] == name:
+                    self.client.remove_network(network["Id"])
+
+    def remove(self, service: str) -> None:
+        """Remove a container, if there is one."""
+        if found := self.inspect(service):
+            with translated(f"remove {service}"), suppress(NotFound):
+                self.client.remove_container(found["Id"], force=True)
+
     def _has_made(self, name: str) -> bool:
         """Whether Docker has made a volume for the stack's container: the stack's own was deleted just before."""
         found = self.inspect(name)

@@ -2,7 +2,7 @@
 
 import threading
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from types import MappingProxyType
 from typing import Any
 
@@ -17,6 +17,7 @@ from haop.waiting import wait_until
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"
 IDENTITY = "io.haop.id"
+GUEST = "io.haop.guest"  # templates/endpoint/service.yaml.j2 sets it
 # Docker's states of a container that is being removed, or could not be removed.
 _REMOVAL_STATES = {"removing", "dead"}
 _REMOVAL_SECONDS = 30.0
@@ -31,11 +32,13 @@ class Lookup:
         identity: str | None,
         adopted: Mapping[str, str] = MappingProxyType({}),
         *,
+        guests: Collection[str] = (),
         clock: Clock = SYSTEM_CLOCK,
         connect: Callable[[], docker.APIClient] = connect,
     ) -> None:
         self._connect = connect
         self.adopted = adopted  # service to an adopted volume, which does not have this cluster's label
+        self._guests = guests  # services whose containers belong to another Compose project
         self.project = project
         self.identity = identity  # None: whatever cluster it is
         self.clock = clock
@@ -115,9 +118,13 @@ class Lookup:
 
     def _find(self, service: str) -> str | None:
         # Without one-off containers: `docker compose run db1 ...`.
-        labels = [f"{_PROJECT}={self.project}", f"{_SERVICE}={service}", "com.docker.compose.oneoff=False"]
-        listed = self.client.containers(all=True, filters={"label": labels})
-        self._check(listed)
+        is_guest, lasting = service in self._guests, "com.docker.compose.oneoff=False"
+        labels = [f"{GUEST}={self.project}"] if is_guest else [f"{_PROJECT}={self.project}", f"{_SERVICE}={service}"]
+        listed = self.client.containers(all=True, filters={"label": [*labels, lasting]})
+        if is_guest:
+            listed = listed[:1]  # the newest: Compose creates the next one before it removes the last
+        else:
+            self._check(listed)
         if len(listed) > 1:
             names = " and ".join(container["Names"][0].lstrip("/") for container in listed)
             raise Refused(f"{service} has more than one container: {names}", hint="remove the stopped one: docker rm")

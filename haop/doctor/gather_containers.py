@@ -21,7 +21,8 @@ ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]
 def examine(project: Project, cluster: Cluster | Gap, assessment: Assessment | Gap) -> tuple[Places, ContainerResults]:
     """Each node's disk, and each service's container."""
     nodes = [node.name for node in project.spec.nodes]
-    services = [*nodes, *project.spec.sidecars] if project.spec.in_containers else []
+    own = (name for name in project.spec.sidecars if name not in project.spec.guests)
+    services = [*nodes, *own] if project.spec.in_containers else []
     reason = next((gap for gap in (cluster, assessment) if isinstance(gap, Gap)), None)
     if isinstance(cluster, Gap):
         return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)

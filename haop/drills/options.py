@@ -22,4 +22,5 @@ class DrillOptions:
 
     occasion: Occasion = field(default_factory=lambda: Occasion(operator=actor()))
     load: Load = DEFAULT_LOAD
+    route: str | None = None  # of the clients; None: the endpoint where there is one
     max_outage_seconds: float = 60.0  # without writes; then the cluster is repaired at once

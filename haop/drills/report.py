@@ -15,6 +15,7 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, acknowledged_per_bucket, measure
 from haop.drills.options import DrillOptions, Occasion
+from haop.drills.route import Route
 from haop.drills.stage import Stage
 from haop.drills.verdict import Verdict, judge
 from haop.model.objectives import Objectives
@@ -68,6 +69,7 @@ class Run(Protocol):
     stage: Stage
     options: DrillOptions
     expected: Expected
+    route: Route
 
     @property
     def id(self) -> str:
@@ -248,6 +250,7 @@ def _settings(run: Run) -> dict[str, Any]:
         "environment": spec.environment,
         "tls": run.server.tls,
         "nodes": list(nodes),
+        "route": run.route.name,
         "parameters": dict(spec.parameters),
         "objectives": run.objectives.document(),
         **({"every_days": round(spec.drill_every_seconds / 86400, 1)} if spec.drill_every_seconds else {}),

@@ -11,7 +11,7 @@ from haop import state_file
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold, guarding, intent
 from haop.control.audit import audited
-from haop.drills import evidence, precautions
+from haop.drills import evidence, precautions, route
 from haop.drills.catalogue.base import Drill
 from haop.drills.expectation import expected
 from haop.drills.ledger import Ledger, Source
@@ -54,6 +54,7 @@ class DrillRun:
         self.stage = Stage(cluster, self.ledger, self.options.max_outage_seconds)
         self.began_at = SYSTEM_CLOCK.now()
         self.expected = Expected()
+        self.route = route.DIRECT
         pages = cluster.project.spec.pages
         self.pages = Pages(self.ledger, pages) if pages else None
 
@@ -117,6 +118,8 @@ class DrillRun:
             raise NoPrimary(f"drill not started: {reason}", hint=hint or "haop status")
         if not assessment.status.standbys:
             raise NoPrimary("drill not started: there is no standby to promote", hint="add a node to haop.toml")
+        wanted = "endpoint" if self.drill.through_endpoint else self.options.route
+        self.route = route.choose(self.cluster, "direct" if self.drill.through_network else wanted)
         precautions.require_idle(self.cluster, assessment.status.primary.name)
         precautions.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
         self.ledger.old_primary = assessment.status.primary.name
@@ -178,7 +181,7 @@ class DrillRun:
                 self.pages.running() if self.pages else nullcontext(),
                 Workload(
                     self.ledger, network.nodes if network else self.stage.nodes, login, self.options.load,
-                    reconnects=reconnects,
+                    reconnects=reconnects, route=self.route,
                 ).running(),
             ):  # fmt: skip
                 yield

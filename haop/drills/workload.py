@@ -1,7 +1,8 @@
 """The clients of a drill: they connect like an application, and add each write and read to the ledger.
 
-Writers and readers use a multi-host connection string. One more writer connects only to the old primary: it detects
-whether that accepts writes after the promotion. Another client asks no server, and so finds pauses of haop itself.
+Writers and readers use the endpoint, or a multi-host connection string. One more writer connects only to the old
+primary: it detects whether that accepts writes after the promotion. Another client asks no server, and so finds pauses
+of haop itself.
 """
 
 import threading
@@ -16,6 +17,7 @@ import psycopg
 
 from haop.drills import threads, transactions
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
+from haop.drills.route import DIRECT, Route
 from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
 from haop.postgres import drilling
@@ -62,8 +64,10 @@ class Workload:
         load: Load = DEFAULT_LOAD,
         *,
         reconnects: bool = False,
+        route: Route = DIRECT,
     ) -> None:
         self._ledger = ledger
+        self._route = route
         self._nodes = nodes
         self._login = login
         self._script = load.script
@@ -87,7 +91,10 @@ class Workload:
         """Run the clients while the context is open."""
         old = self._nodes[self._ledger.old_primary]
         others = tuple(endpoint for endpoint in self._nodes.values() if endpoint != old)
-        writer, reader = partial(self._open, (old, *others), "read-write"), partial(self._open, (*others, old), "any")
+        writes, reads = self._route.writes, self._route.reads
+        # An application that knows one host takes whatever answers there.
+        writer = partial(self._through, writes) if writes else partial(self._open, (old, *others), "read-write")
+        reader = partial(self._through, reads) if reads else partial(self._open, (*others, old), "any")
         pinned = partial(self._open, (old,), "read-write")  # refused by a standby without an entry in its log
         clients: list[Callable[[], None]] = [self._idle]
         for log in self._ledger.writers:
@@ -95,7 +102,7 @@ class Workload:
             clients.append(partial(self._repeat, log, writer, request, reconnects=self._reconnects))
         clients.append(partial(self._repeat, self._ledger.pinned, pinned, _Client.insert, pause=_PINNED_PAUSE_SECONDS))
         clients += [partial(self._repeat, log, reader, _Client.read) for log in self._ledger.readers]
-        patient = partial(self._open, (old, *others), "read-write", _SCRIPT_SECONDS)
+        patient = partial(writer, most=_SCRIPT_SECONDS)
         clients += [partial(self._repeat, log, patient, self._run_script) for log in self._ledger.scripts]
         with threads.running(clients, self._stop):
             try:
@@ -103,13 +110,20 @@ class Workload:
             finally:
                 self._ledger.ended_at = time.monotonic()
 
-    def _open(self, order: tuple[Endpoint, ...], session: str, most: float = STATEMENT_SECONDS) -> "_Client":
+    def _through(self, endpoint: Endpoint, most: float = STATEMENT_SECONDS) -> "_Client":
+        """The servers' certificates do not have the address of a container."""
+        return self._open((Endpoint("localhost", endpoint.port),), "any", most, hostaddr=endpoint.host)
+
+    def _open(
+        self, order: tuple[Endpoint, ...], session: str, most: float = STATEMENT_SECONDS, hostaddr: str | None = None
+    ) -> "_Client":
         connection = open_connection(
             order,
             self._login,
             name="haop drill",
             answer_seconds=most,
             target_session_attrs=session,
+            hostaddr=hostaddr,
             client_encoding="utf-8",  # the role may have another one
         )
         return _Client(connection)

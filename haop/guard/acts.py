@@ -141,6 +141,12 @@ class Acts:
         if action := self._keeper.bring_back(name):
             self._record("guard repair", "done", name, f"{why}; {action}", begun)
 
+    def restart(self, name: str, why: str) -> None:
+        """Start a service beside the nodes again."""
+        begun = time.monotonic()
+        self._cluster.runtime.start(self._cluster.services()[name])
+        self._record("guard restart", "done", name, why, begun)
+
     def finish_rejoin(self, name: str, seconds: float) -> None:
         """The node streams again: drop the replication slots from its time as primary."""
         detail = self._keeper.settle_in(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))

@@ -11,6 +11,7 @@ from functools import partial
 from haop import process
 from haop.control import guard_environment, guard_hold, guarding, intent
 from haop.control.guarding import GuardLock
+from haop.endpoint.supervision import Supervision
 from haop.guard.acts import Acts
 from haop.guard.decide import decide, primary_of
 from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
@@ -61,6 +62,7 @@ class Guard:
         self._lock = lock
         self._problems = Problems()
         self._acts = Acts(cluster, self._problems)
+        self._endpoints = Supervision(cluster)
         self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
         self._returning: dict[str, float] = {}  # nodes that were brought back and do not stream yet, since when
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
@@ -212,7 +214,7 @@ class Guard:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 
     def _maintain(self) -> None:
-        """There is nothing to decide: finish the return of nodes that stream again, and update synchronous standbys."""
+        """There is nothing to decide: finish rejoins, start a dead endpoint, and update synchronous standbys."""
         now, primary = time.monotonic(), primary_of(self._view)
         for name, since in tuple(self._returning.items()):
             node = self._view.nodes[name]
@@ -220,6 +222,8 @@ class Guard:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
         if not primary:
             return
+        for name in self._endpoints.dead(now):
+            self._attempt("restart", partial(self._restart_endpoint, name), name)
         state, unconfirmed = (
             self._probes.sync_state.get(primary.name, ""),
             self._probes.unconfirmed_seconds(primary.name),
@@ -227,6 +231,10 @@ class Guard:
         if self._acts.sync_check_is_due(state, unconfirmed, now):
             silent = frozenset(node.name for node in self._view.nodes.values() if node.misses)
             self._attempt("sync", partial(self._acts.update_sync_standbys, unconfirmed, silent, now))
+
+    def _restart_endpoint(self, name: str) -> None:
+        if why := self._endpoints.why_dead(name):  # a command may have restarted it meanwhile
+            self._acts.restart(name, why)
 
     def _finish_rejoin(self, name: str, seconds: float) -> None:
         self._returning.pop(name)

@@ -64,11 +64,11 @@ def _addons(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[F
             log = (
                 f"haop logs --node {name}" if spec.sidecars[name].logs_as_node else f"docker logs {spec.name}-{name}-1"
             )
-            yield Finding(
-                code="addon-down", severity=Severity.WARNING, node=name, message=message,
-                hint=f"see why it stopped: {log}; start it: haop up",
-            )  # fmt: skip
-        elif service.remark:
+            hint = f"see why it stopped: {log}; start it: haop up"
+            if guest := spec.sidecars[name].guest_of:
+                hint = f"in the folder of the application's Compose file: docker compose up --detach {guest}"
+            yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
+        elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
             yield Finding(
                 code="addon-unhealthy", severity=Severity.WARNING, node=name, message=f"{name} is {service.remark}",
                 hint=f"see the output of its health check: docker inspect {spec.name}-{name}-1",

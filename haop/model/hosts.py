@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import Self
 from urllib.parse import urlsplit
 
+from haop.model import proxy
+from haop.model.proxy import ProxySpec
 from haop.model.table import SpecError, Table
 
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
@@ -71,7 +73,7 @@ class HostsSpec:
     pace: str = "lan"
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
     watch: bool = True  # whether a leader whose container has ended is replaced at once
-    proxy: int = 0  # the port on each host's loopback that leads to the primary; 0: none
+    endpoint: ProxySpec | None = None  # on each host
 
     def host(self, name: str) -> HostSpec:
         """The host of that name."""
@@ -80,7 +82,8 @@ class HostsSpec:
     def on(self, host: str) -> dict[str, bool]:
         """The services that a host has beside its nodes, and whether they are wanted there."""
         return {
-            f"{VOTER}{host}": host in self.voters, f"{WATCHER}{host}": self.watch, f"{PROXY}{host}": bool(self.proxy),
+            f"{VOTER}{host}": host in self.voters, f"{WATCHER}{host}": self.watch,
+            f"{PROXY}{host}": bool(self.endpoint),
         }  # fmt: skip
 
     @classmethod
@@ -109,10 +112,8 @@ class HostsSpec:
             pace=patroni.choice("pace", tuple(PACES), "lan"),
             watch=patroni.flag("watch", default=True),
             followers=tuple(patroni.texts("followers")),
-            proxy=patroni.whole("proxy", at_least=0, at_most=65535, default=0),
+            endpoint=_endpoint(top, patroni),
         )
-        if 0 < made.proxy < 1024:
-            raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {made.proxy}")
         etcd.close()
         patroni.close()
         return made
@@ -135,6 +136,20 @@ def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
             raise SpecError("--host", f"expected a host such as h1=ssh://ops@h1,10.0.0.1, not {text!r}")
         hosts.append(HostSpec(name, docker, address))
     return tuple(hosts)
+
+
+def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:
+    """From `[endpoint]`, or from `patroni.proxy`, its former name, which has no port for standbys."""
+    port = patroni.whole("proxy", at_least=0, at_most=65535, default=0)
+    if 0 < port < 1024:
+        raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {port}")
+    found = ProxySpec.from_table(top.table(proxy.TABLE, required=False), given=proxy.TABLE in top.values)
+    if not found:
+        return ProxySpec(port=port, replica_port=0) if port else None
+    if port:
+        raise SpecError(patroni.key("proxy"), f"it is the former name of {proxy.TABLE}.port; remove it")
+    found.check_runtime("hosts")
+    return found
 
 
 def _hosts(top: Table) -> tuple[HostSpec, ...]:

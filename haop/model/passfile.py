@@ -12,5 +12,10 @@ def line(place: Endpoint, user: str, password: str) -> str:
     return f"{place.host}:{place.port}:*:{_escaped(user)}:{_escaped(password)}"
 
 
+def line_of_host(host: str, user: str, password: str) -> str:
+    """The same for every port of a host."""
+    return f"{host}:*:*:{_escaped(user)}:{_escaped(password)}"
+
+
 def _escaped(word: str) -> str:
     return word.replace("\\", "\\\\").replace(":", "\\:")

@@ -47,7 +47,12 @@ def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[
     """
     _check_addresses(places)
     taken = {(host, port): "etcd" for host in places.voters for port in (places.etcd_port, places.etcd_port + 1)}
-    taken |= {(host.name, places.proxy): "the proxy" for host in places.hosts if places.proxy}
+    for place in (
+        (host.name, port) for host in places.hosts for port in (places.endpoint.ports if places.endpoint else ())
+    ):
+        if place in taken:
+            raise SpecError("endpoint.port", f"{place[1]} is already the port of etcd on {place[0]}")
+        taken[place] = "the proxy"
     for home, sidecar in sidecars:
         for port in range(sidecar.port, sidecar.port + sidecar.ports if sidecar.port else 0):
             if other := taken.get((home, port)):

@@ -54,8 +54,11 @@ class Service:
     # Path to content; mounted as files that only the service can read.
     secrets: Mapping[PurePosixPath, str] = field(default_factory=dict, repr=False)
     files: Mapping[str, Path] = field(default_factory=dict)  # copied into the stack
+    address: str = "127.0.0.1"  # of this machine, on which its port is published
     port: int  # on this machine
     listens_on: int  # inside the container
+    aliases: tuple[str, ...] = ()  # more names on the applications' network
+    is_guest: bool = False  # another Compose project creates and removes its container
     volume: Volume | None = None
     folders: Mapping[str, str] = field(default_factory=dict)  # folders of the stack to their mount points; read-only
     user: str | None = None

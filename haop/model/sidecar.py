@@ -34,6 +34,8 @@ class Sidecar:
     """A service beside the nodes. Each kind is a frozen dataclass in `haop/sidecars/`, listed in the registry."""
 
     name: ClassVar[str]  # of its table, its service and its container
+    table: ClassVar[str] = ""  # if it shares that of another
+    port_key: ClassVar[str] = "port"
     runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # the others refuse its table
     everywhere: ClassVar[bool] = False  # of a cluster over several hosts: one on each, named after it
     settles: ClassVar[bool] = False  # there it can be on another host than the others
@@ -83,6 +85,11 @@ class Sidecar:
     def required_keys(self) -> tuple[str, ...]:
         """Those of `keys` that `.env` must have, each on one line."""
         return self.keys
+
+    @property
+    def guest_of(self) -> str | None:
+        """The service of another Compose project as which it runs; that project creates and removes its container."""
+        return None
 
     @property
     def ports(self) -> int:

@@ -19,6 +19,8 @@ from haop.model.objectives import Objectives
 from haop.model.pages import PAGES, PagesSpec
 from haop.model.parameters import check_limits, check_promise, parameters_from
 from haop.model.placing import check_places, check_sidecars
+from haop.model.proxy import PRIMARY_NAME, REPLICA_NAME, ProxySpec
+from haop.model.proxy import TABLE as ENDPOINT
 from haop.model.sidecar import Sidecar
 from haop.model.table import SpecError, Table
 
@@ -109,6 +111,7 @@ class ClusterSpec:
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
+    endpoint: ProxySpec | None = None  # on one machine its services are sidecars; over hosts, the engine's
     pages: PagesSpec | None = None  # of the application, which a drill asks for
     places: HostsSpec | None = None  # of runtime hosts
 
@@ -149,6 +152,11 @@ class ClusterSpec:
     def adopted(self) -> Mapping[str, str]:
         """Nodes with a volume that haop did not create and never deletes, and that volume."""
         return {node.name: node.volume for node in self.nodes if node.volume}
+
+    @property
+    def guests(self) -> frozenset[str]:
+        """The sidecars whose containers belong to the application's Compose project."""
+        return frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of)
 
     def node(self, name: str) -> NodeSpec:
         """The node of that name.
@@ -198,10 +206,11 @@ class ClusterSpec:
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
+            endpoint=places.endpoint if places else _endpoint(top, runtime),
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
         )
         _check_tellers(spec)
-        _check_names(spec, {kind.name for kind in kinds or ()}, document)
+        _check_names(spec, document)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
         if spec.zero_loss:
             check_promise(spec.parameters, salvages=spec.guard.salvage)
@@ -243,15 +252,22 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: 
     """The sidecars in `haop.toml`."""
     found: dict[str, Sidecar] = {}
     for kind in kinds:
-        given = kind.name in top.values
+        table = kind.table or kind.name
+        given = table in top.values
         if runtime in kind.runtimes:
-            made = kind.from_table(top.table(kind.name, required=False), given=given)
+            made = kind.from_table(top.table(table, required=False), given=given)
             if made and places and kind.everywhere:
                 found |= {f"{kind.name}-{host.name}": made.on(host.name) for host in places.hosts}
             elif made:
                 found[kind.name] = made
-        elif given and kind.name != PAGES:
+        elif given and table not in {PAGES, ENDPOINT}:
             raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
+    return found
+
+
+def _endpoint(top: Table, runtime: str) -> ProxySpec | None:
+    if found := ProxySpec.from_table(top.table(ENDPOINT, required=False), given=ENDPOINT in top.values):
+        found.check_runtime(runtime)
     return found
 
 
@@ -272,7 +288,7 @@ def _check_tellers(spec: ClusterSpec) -> None:
             raise SpecError(table, f"nobody would notice anything: remove it, or set {key} = true")
 
 
-def _check_names(spec: ClusterSpec, names: set[str], document: Mapping[str, Any]) -> None:
+def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
     """Check that names and ports are unique, and that the local runtime has no container settings."""
     if "compose" in document and not spec.in_containers:
         raise SpecError("compose", f'only with runtime = "compose" or "hosts", not {spec.runtime!r}')
@@ -291,11 +307,13 @@ def _check_names(spec: ClusterSpec, names: set[str], document: Mapping[str, Any]
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}
     for name, sidecar in spec.sidecars.items():
         if sidecar.port in taken:
-            raise SpecError(f"{name}.port", f"{sidecar.port} is already the port of {taken[sidecar.port]}")
+            key = f"{sidecar.table or name}.{sidecar.port_key}"
+            raise SpecError(key, f"{sidecar.port} is already the port of {taken[sidecar.port]}")
         if sidecar.port:
-            taken[sidecar.port] = f"[{name}]"
+            taken[sidecar.port] = f"[{sidecar.table or name}]"
+    aliases = (PRIMARY_NAME, REPLICA_NAME) if spec.endpoint else ()
     for index, node in enumerate(spec.nodes):
-        if node.name in {*(names if spec.runtime == "compose" else spec.sidecars), "cluster"}:
+        if node.name in {*spec.sidecars, *aliases, "cluster"}:
             raise SpecError(f"nodes[{index}].name", f"'{node.name}' is reserved; choose another name")
 
 

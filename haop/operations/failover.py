@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from haop.clock import SYSTEM_CLOCK
 from haop.control.audit import audited
+from haop.endpoint import control as endpoint
 from haop.engines.base import Note, Promotion
 from haop.errors import HaopError, Refused
 from haop.operations import orphans
@@ -50,7 +51,9 @@ def execute(
             raise Refused(f"meanwhile {' and '.join(more)} does not answer either", hint="repeat the command")
         done = move.run(UNSEEN, note)
         outcome.detail = str(done)
-        if not done.reinstated:
+        if done.reinstated:
+            endpoint.accept_older_timeline(cluster)
+        else:
             _await_standbys(cluster, {done.node, *done.fence}, note)
     return done
 

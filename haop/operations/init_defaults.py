@@ -4,6 +4,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from haop.errors import HaopError, Refused
+from haop.model.proxy import PORT, ProxySpec
 from haop.model.spec import POSTGRES_VERSIONS
 from haop.runtimes.processes import port_holder
 
@@ -41,6 +42,12 @@ def newest_image(major: int | None) -> int:
     except HaopError:
         tags = set()
     return next((n for n in reversed(POSTGRES_VERSIONS) if f"postgres:{n}" in tags), POSTGRES_VERSIONS[-1])
+
+
+def new_endpoint(first_node: int) -> ProxySpec:
+    """With free ports, as far above that of the first node as its default is above PostgreSQL's."""
+    port = free_ports(2, first_node + PORT - 5432)
+    return ProxySpec(port=port, replica_port=port + 1)
 
 
 def free_ports(count: int, first: int) -> int:

@@ -17,10 +17,11 @@ from haop.model.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.table import SpecError
 from haop.operations import render
 from haop.operations.cluster import Cluster
-from haop.operations.init_defaults import choose_runtime, free_ports, newest_image
+from haop.operations.init_defaults import choose_runtime, free_ports, new_endpoint, newest_image
 from haop.postgres.binaries import INSTALL_WHEEL, installations
 from haop.project import CONFIG, STATE, Project, load
 from haop.runtimes.preflight import check_length
+from haop.sidecars.endpoint import endpoints
 from haop.sidecars.registry import KINDS
 
 
@@ -112,10 +113,12 @@ def specification(folder: Path, wishes: Wishes, runtime: str) -> ClusterSpec:
         hosts = places(wishes) if runtime == "hosts" else None
     except SpecError as error:
         raise Refused(str(error), hint="see the allowed values with --help") from error
+    nodes = _nodes(wishes, hosts)
+    endpoint = new_endpoint(nodes[0].port) if runtime == "compose" else None
     return ClusterSpec(
         name=wishes.name or name_from(folder),
         postgres=major,
-        nodes=_nodes(wishes, hosts),
+        nodes=nodes,
         places=hosts,
         runtime=runtime,
         engine=wishes.engine,
@@ -125,7 +128,8 @@ def specification(folder: Path, wishes: Wishes, runtime: str) -> ClusterSpec:
         require_tls=runtime != "local",  # each of its images has TLS
         parameters={},
         local=LocalSpec(bindir=wishes.bindir),
-        sidecars=_sidecars(runtime),
+        sidecars=(endpoints(endpoint) if endpoint else {}) | _sidecars(runtime),
+        endpoint=endpoint,
     )
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from haop.backup import findings as backup_findings
 from haop.clock import SYSTEM_CLOCK
 from haop.control import guard_hold, guarding, intent
+from haop.endpoint import findings as endpoint_findings
 from haop.model import outside
 from haop.model.containers_health import assess_containers
 from haop.model.finding import Finding, Severity
@@ -53,7 +54,8 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
             ),
         )  # fmt: skip
     findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
-    findings += (*access.findings(cluster, status), *backup_findings.findings(cluster, status))
+    findings += (*access.findings(cluster, status), *endpoint_findings.findings(cluster, status))
+    findings += (*backup_findings.findings(cluster, status),)
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), addons)
 

@@ -2,7 +2,7 @@
 
 from haop.engines.base import Note, Switch
 from haop.errors import NoPrimary
-from haop.operations import pooler, status
+from haop.operations import planned_stop, status
 from haop.operations.cluster import Cluster
 from haop.progress import Progress
 
@@ -33,5 +33,5 @@ def execute(
     Raises:
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
-    with pooler.waiting_clients(cluster, note, force=force) as tell:
+    with planned_stop.waiting_clients(cluster, note, force=force) as tell:
         return cluster.engine.switchover(chosen.new).run(progress, tell)

@@ -9,6 +9,7 @@ from haop.backup.commands import keep_findings
 from haop.backup.recovery import discard_unplaced
 from haop.control import guard_hold, guarding, intent
 from haop.control.audit import audited
+from haop.endpoint import control as endpoint
 from haop.errors import HaopError, Refused
 from haop.model.health import lost
 from haop.model.service import Service, State
@@ -58,6 +59,7 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
     _end_intruders(cluster)
     _complete_restore(cluster)
     repository_folder.check(cluster)
+    endpoint.check(cluster)
     cluster.runtime.check(cluster.settings())
     services = cluster.services()
     cluster.engine.check(services)
@@ -74,6 +76,7 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
             orphans.remove(cluster, left, progress)
             outcome.detail += f"; removed {', '.join(left)}"
         watch(cluster, progress)
+        endpoint.await_primary(cluster)
         pooler.prepare(cluster)
         exporter.prepare(cluster)
         discard_unplaced(cluster, progress)

@@ -178,6 +178,14 @@ class Repeatable(Protocol):
 
 
 @runtime_checkable
+class Addressable(Protocol):
+    """A runtime whose services have addresses of their own."""
+
+    def address(self, name: str) -> str | None:
+        """That of a running service on the applications' network; this machine may have no route to it."""
+
+
+@runtime_checkable
 class Enterable(Protocol):
     """A runtime in which psql can run beside a node's server."""
 

@@ -108,6 +108,12 @@ class ComposeRuntime:
         self.provide(services)
         return self.stack.making.all(services, self._networks.names, step)
 
+    def address(self, name: str) -> str | None:
+        """See `Addressable`."""
+        found = self.stack.containers.inspect(name)
+        networks = found["NetworkSettings"]["Networks"] if found else {}
+        return networks.get(self._spec.name, {}).get("IPAddress") or None
+
     def run_script(self, service: Service, *arguments: str) -> str:
         """In the service's container."""
         return container_scripts.run_script(self.stack.containers, service, *arguments)
@@ -144,7 +150,7 @@ class ComposeRuntime:
 
     def state(self, name: str) -> ServiceState:
         """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
-        if is_node(name) and self.stack.fence.has_just_ended(name):
+        if is_node(self._spec, name) and self.stack.fence.has_just_ended(name):
             return self._ended(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None:
@@ -152,7 +158,7 @@ class ComposeRuntime:
             return ServiceState(State.STOPPED if has_volume else State.ABSENT)
         state, image = found["State"], self._image(found)
         origin, lost = _origin(found)
-        word = self.stack.fence.word(name) if is_node(name) else ""
+        word = self.stack.fence.word(name) if is_node(self._spec, name) else ""
         intruder = self.stack.fence.intruder(name) if word else None
         fenced = bool(word) and markers.keeps_back(word)  # also while its script runs and looks for a primary
         if state["Paused"]:
@@ -164,7 +170,7 @@ class ComposeRuntime:
                 needs_rebuild=word == markers.STRANDED,  # Docker keeps restarting it
             )  # fmt: skip
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
-        if not is_node(name):
+        if not is_node(self._spec, name):
             return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
         reason = container_logs.exit_reason(state)
         return self._ended(
@@ -184,7 +190,9 @@ class ComposeRuntime:
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
         self.provide({service.name: service})
         self.stack.making.ensure(service.name)
-        word = self.stack.fence.word(service.name) if is_node(service.name) else ""
+        if service.is_guest and not self.stack.containers.inspect(service.name):
+            return  # a finding says how to create it
+        word = self.stack.fence.word(service.name) if is_node(self._spec, service.name) else ""
         if word != markers.FENCED and not markers.is_rebuild(word):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         self.stack.containers.start(service.name)
@@ -194,9 +202,9 @@ class ComposeRuntime:
         found = self.stack.containers.inspect(name)
         if found and found["State"]["Running"]:  # also true while Docker waits to restart it
             self.resume(name)
-            if not is_node(name):  # a sidecar that ignores the signal; nothing is lost
+            if not is_node(self._spec, name):  # a sidecar that ignores the signal; nothing is lost
                 seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
-            self.stack.containers.stop(name, seconds, insist=is_node(name))
+            self.stack.containers.stop(name, seconds, insist=is_node(self._spec, name))
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""
@@ -267,6 +275,10 @@ class ComposeRuntime:
             self.stack.containers.volume_exists(name)
         tell = say if not volumes else lambda line: say(line) if "Volume" in line and "Removing" not in line else None
         self.stack.compose.run("down", *(["--volumes"] if volumes else []), say=tell)
+        if volumes and self._spec.guests:
+            for name in self._spec.guests:
+                self.stack.containers.remove(name)  # without the network it could never start again
+            self.stack.containers.remove_network(self._spec.name)
 
     def _names(self) -> Sequence[str]:
         return [node.name for node in self._spec.nodes] + list(self._spec.sidecars)
@@ -275,7 +287,7 @@ class ComposeRuntime:
         """The problem of a running container, and its details."""
         if found["State"]["OOMKilled"]:
             return Problem.OUT_OF_MEMORY, Problem.OUT_OF_MEMORY
-        if is_node(name):
+        if is_node(self._spec, name):
             cut = self._networks.missing(found)
             return (Problem.CUT_OFF, f"{Problem.CUT_OFF} {' and '.join(cut)}") if cut else (None, None)
         if found["State"].get("Health", {}).get("Status") == "unhealthy":

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def published(spec: ClusterSpec) -> dict[str, int]:
     """The published port of every service that has one."""
-    beside = {name: each.port for name, each in spec.sidecars.items() if each.port}
+    beside = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
     return {node.name: node.port for node in spec.nodes} | beside
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from haop.errors import HaopError, Refused
 from haop.model.containers import layout
 from haop.model.service import Service
-from haop.model.spec import node_image
+from haop.model.spec import ClusterSpec, node_image
 from haop.project import Project
 from haop.runtimes import container_logs, container_version, secret_files
 from haop.runtimes.base import Step
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 
-def is_node(name: str) -> bool:
+def is_node(spec: ClusterSpec, name: str) -> bool:
     """Whether a service is a node and not a sidecar; also true of a node that `haop.toml` no longer names."""
-    return name not in registry.names()
+    return name not in registry.names() or any(node.name == name for node in spec.nodes)
 
 
 class ContainerMaking:
@@ -47,10 +47,15 @@ class ContainerMaking:
         """Create missing containers, recreate outdated stopped ones; returns the outdated ones that are running."""
         from haop.runtimes import container_checks  # noqa: PLC0415 - only needed before a start
 
+        if self._spec.guests:
+            self._containers.ensure_network(self._spec.name)
+        services = {name: service for name, service in services.items() if not service.is_guest}
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
         hashes = self._compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if container_checks.hash_of(found) != hashes.get(name)]
-        read_once = {name for name in existing if not (is_node(name) or services[name].reloads)}  # their secrets
+        read_once = {
+            name for name in existing if not (is_node(self._spec, name) or services[name].reloads)
+        }  # their secrets
         running = [
             name
             for name, found in existing.items()
@@ -77,7 +82,7 @@ class ContainerMaking:
             Refused: names the data.
         """
         mount = layout(self._spec.postgres).mount
-        for name in filter(is_node, names):
+        for name in (name for name in names if is_node(self._spec, name)):
             links = self._containers.links(name, self._data / "pg_tblspc")
             if wal := self._containers.link(name, self._data / "pg_wal"):
                 links = {**links, "pg_wal": wal}
@@ -92,7 +97,7 @@ class ContainerMaking:
 
     def ensure(self, name: str) -> None:
         """Create the container if it is missing."""
-        if self._containers.inspect(name) is None:
+        if self._containers.inspect(name) is None and name not in self._spec.guests:
             self._up(name, say=_ignore_progress)
 
     def newer(self, name: str, found: Mapping[str, Any]) -> bool:
@@ -117,7 +122,7 @@ class ContainerMaking:
         return [image for image in due if image and not self._containers.has_image(image)]
 
     def _image(self, name: str) -> str | None:
-        return node_image(self._spec) if is_node(name) else self._spec.sidecars[name].image
+        return node_image(self._spec) if is_node(self._spec, name) else self._spec.sidecars[name].image
 
 
 def _ignore_progress(line: str) -> None:

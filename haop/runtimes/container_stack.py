@@ -30,7 +30,7 @@ class Stack:
         """The containers, through Docker's API."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        return Containers(self.spec.name, self.identity, self.spec.adopted)
+        return Containers(self.spec.name, self.identity, self.spec.adopted, guests=self.spec.guests)
 
     @cached_property
     def making(self) -> ContainerMaking:

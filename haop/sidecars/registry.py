@@ -2,13 +2,14 @@
 
 from haop.model.sidecar import Sidecar
 from haop.sidecars.backup import Archive
+from haop.sidecars.endpoint import PrimaryEndpoint, ReplicaEndpoint
 from haop.sidecars.monitoring import Monitoring
 from haop.sidecars.offsite import Offsite
 from haop.sidecars.pooler import Pooler
 from haop.sidecars.redis import Redis
 from haop.sidecars.web import Web
 
-KINDS: list[type[Sidecar]] = [Archive, Offsite, Pooler, Redis, Web, Monitoring]
+KINDS: list[type[Sidecar]] = [Archive, Offsite, PrimaryEndpoint, ReplicaEndpoint, Pooler, Redis, Web, Monitoring]
 
 
 def names() -> frozenset[str]:

@@ -26,6 +26,8 @@ _LOCKED_OUT = (
     "A healthy server may still refuse the application: ALTER ROLE and ALTER DATABASE take effect at the next login "
     "(PostgreSQL's manual, 'ALTER ROLE')."
 )
+_ENDPOINT = "An application that knows one host reaches the primary only through the endpoint."
+_ONE_HOST = "An application that names one node fails from the first failover on, although every server is healthy."
 _POOLED = "A pooler that runs may be paused, refuse the application, or lead to a standby."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
@@ -67,6 +69,12 @@ def _pooler_gaps(facts: Facts) -> Iterator[Gap]:
         yield Gap("over several hosts each pooler answers only on its own host")
 
 
+def _endpoint_gaps(facts: Facts) -> Iterator[Gap]:
+    yield from _status_gaps(facts)
+    if facts.spec.places and facts.spec.endpoint:
+        yield Gap("over several hosts haop does not connect through the endpoints")
+
+
 def _primary_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.primary_gaps()
 
@@ -101,6 +109,9 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("application-refused", "the application can connect", _LOCKED_OUT, _primary_gaps),
     _check("application-read-only", "the application can write", _LOCKED_OUT, _primary_gaps),
     _check("role-hindered", "haop's own roles can connect", _LOCKED_OUT, _primary_gaps),
+    _check("endpoint-refused", "the endpoint leads to the primary", _ENDPOINT, _endpoint_gaps),
+    _check("endpoint-restarted", "the endpoint has not died lately", _ENDPOINT, _endpoint_gaps),
+    _check("writes-to-standby", "no application writes to a standby", _ONE_HOST, _primary_gaps),
     _check("pooler-refused", "the application can write through the pooler", _POOLED, _pooler_gaps),
     _check("fenced", "no node is fenced", _SECOND_PRIMARY),
     _check("fence-broken", "no server is running on the data of a fenced node", _SECOND_PRIMARY),

@@ -9,6 +9,7 @@ from haop.doctor.facts import Facts
 from haop.model.containers import layout
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
 from haop.model.examined import ContainerSeen, MountSeen
+from haop.sidecars.endpoint import PrimaryEndpoint
 from haop.sidecars.registry import keeping_data
 
 _check = partial(checking, Group.CONTAINERS)
@@ -167,6 +168,8 @@ def port_open(facts: Facts) -> Results:
         if isinstance(container, Gap):
             yield container
             continue
+        if isinstance(facts.spec.sidecars.get(name), PrimaryEndpoint):
+            continue  # only where haop.toml asks for it, and it admits only the networks that are named there
         for published in container.published:
             if not is_loopback(published.rpartition(":")[0].strip("[]")):
                 yield warning(

@@ -27,6 +27,7 @@ class Drill(ABC):
     keeps_standbys: ClassVar[bool] = False  # whether every standby goes on streaming
     reconnects: ClassVar[bool] = False  # whether each write needs a new connection, as in an application without a pool
     through_network: ClassVar[bool] = False  # whether the clients use a network that the drill can change
+    through_endpoint: ClassVar[bool] = False  # whether only clients of the endpoint notice it
     # Who must notice it; otherwise nothing was measured.
     witnesses: ClassVar[tuple[Source, ...]] = (Source.RUNTIME, Source.OBSERVER)
 

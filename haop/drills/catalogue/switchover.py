@@ -4,7 +4,7 @@ from haop.control import guard_hold
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
-from haop.operations import pooler
+from haop.operations import planned_stop
 from haop.progress import UNSEEN
 
 
@@ -25,7 +25,7 @@ class Switchover(Drill):
         """Switch over; the guard is idle meanwhile."""
         with (
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
-            pooler.waiting_clients(stage.cluster, stage.note) as note,
+            planned_stop.waiting_clients(stage.cluster, stage.note) as note,
         ):
             stage.cluster.engine.switchover(None).run(UNSEEN, note)
 

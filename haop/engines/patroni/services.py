@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -11,6 +11,7 @@ from haop.model.containers import layout
 from haop.model.derived import METRICS, derived_password
 from haop.model.endpoint import Endpoint
 from haop.model.hosts import PACES, PROXY, VOTER, WATCHER, HostSpec
+from haop.model.proxy import EVERY_ADDRESS, WAIT_SECONDS
 from haop.model.service import Kind, Service, Volume
 from haop.model.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.patroni import rest
@@ -49,7 +50,7 @@ def services(spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | 
     watched = [*(node.name for node in spec.nodes), *(measured & spec.sidecars.keys())]
     on = dict.fromkeys(map(spec.host_of, watched)) if spec.places.watch else ()
     watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), secrets, tls) for name in on}
-    proxied = spec.places.hosts if spec.places.proxy else ()
+    proxied = spec.places.hosts if spec.endpoint else ()
     return {
         **voters,
         **{node.name: _node(spec, node, secrets, tls, source) for node in spec.nodes},
@@ -138,7 +139,7 @@ def _node(spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source
         "patroni.yml": json.dumps(settings, indent=1),
         "postgresql.conf": rendered["postgresql.conf"],
         "superuser_password": secrets.postgres_password,  # for a restore
-        **_certificate(tls, node.name, place.address),
+        **_certificate(tls, node.name, place.address, _names_of_endpoint(spec)),
     }
     return Service(
         name=node.name, kind=Kind.NODE, **_image(spec),
@@ -207,16 +208,19 @@ def _metrics(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
-    """HAProxy, for applications that cannot follow a failover. Patroni's REST interface says who the primary is."""
+    """The endpoint of a host. Patroni's REST interface says who the primary is."""
     assert spec.places
+    assert spec.endpoint
     name = f"{PROXY}{host.name}"
     own = _certificate(tls, name, host.address)
     servers = [
         {"name": node.name, "address": spec.places.host(spec.host_of(node.name)).address, "port": node.port,
          "rest": rest.port_of(node)} for node in spec.nodes
     ]  # fmt: skip
-    settings = rendering.haproxy({"port": spec.places.proxy, "servers": servers, "files": str(_FILES)})
-    files = {"haproxy.cfg": settings, "ca.crt": own["ca.crt"], "proxy.pem": own["node.crt"] + own["node.key"]}
+    values = {"endpoint": spec.endpoint, "servers": servers, "files": str(_FILES), "wait_seconds": WAIT_SECONDS}
+    files = rendering.haproxy(values)
+    settings = "".join(files.values())
+    files |= {"ca.crt": own["ca.crt"], "proxy.pem": own["node.crt"] + own["node.key"]}
     return Service(
         name=name, image=PROXY_IMAGE, user=_HAPROXY, port=0, listens_on=0, stop_signal="SIGTERM",
         command=("haproxy", "-W", "-db", "-f", str(_FILES / "haproxy.cfg")),
@@ -294,7 +298,14 @@ def _server(
     }  # fmt: skip
 
 
-def _certificate(tls: Path, name: str, address: str) -> dict[str, str]:
-    certificate, key = certificates.issue(tls, name, address)
+def _names_of_endpoint(spec: ClusterSpec) -> list[str]:
+    """TLS ends at the servers, so their certificates need each address at which it can be reached."""
+    assert spec.places
+    is_public = spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS
+    return [host.address for host in spec.places.hosts] if is_public else []
+
+
+def _certificate(tls: Path, name: str, address: str, names: Sequence[str] = ()) -> dict[str, str]:
+    certificate, key = certificates.issue(tls, name, address, names)
     authority = (tls / "ca.crt").read_text(encoding="utf-8")
     return {"ca.crt": authority, "node.crt": certificate, "node.key": key}

@@ -45,7 +45,7 @@ def service(
             "HAOP_REWIND_USER": own.rewind_user,
             "HAOP_MONITOR_USER": own.monitor_user,
         },
-        secrets=_secrets(node, own, places, tls, unattended=unattended),
+        secrets=_secrets(spec, node, own, places, tls, unattended=unattended),
         port=node.port,
         listens_on=_PORT,
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
@@ -58,7 +58,8 @@ def service(
 
 
 def _secrets(
-    node: NodeSpec, own: Secrets, places: Mapping[str, Endpoint], tls: Path | None, *, unattended: bool
+    spec: ClusterSpec, node: NodeSpec, own: Secrets, places: Mapping[str, Endpoint], tls: Path | None, *,
+    unattended: bool,
 ) -> Mapping[PurePosixPath, str]:  # fmt: skip
     accounts = {
         own.monitor_user: own.monitor_password,
@@ -72,7 +73,9 @@ def _secrets(
     if tls:
         from haop import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
-        certificate, key = certificates.issue(tls, node.name)
+        # The endpoint adds the name of the network to that of a node.
+        names = (*spec.endpoint.names, f"{node.name}.{spec.name}") if spec.endpoint else ()
+        certificate, key = certificates.issue(tls, node.name, names=names)
         authority = (tls / "ca.crt").read_text(encoding="utf-8")
         secrets |= {"ca.crt": authority, "server.crt": certificate, "server.key": key}
     return {PurePosixPath(path): text for path, text in secrets.items()}

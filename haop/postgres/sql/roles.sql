@@ -23,6 +23,10 @@ BEGIN
         missing := true;
     END LOOP;
 
+    -- The endpoint looks for the file that marks fenced data. This shows sizes and times in the data directory, no content.
+    IF NOT has_function_privilege(current_setting('haop.monitor'), 'pg_stat_file(text, boolean)', 'EXECUTE') THEN
+        EXECUTE format('GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO %I', current_setting('haop.monitor'));
+    END IF;
     IF NOT missing THEN
         RETURN;
     END IF;

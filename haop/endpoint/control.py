@@ -1,0 +1,84 @@
+"""What commands do for the endpoint of one machine. It finds the primary by itself; they spare its clients errors."""
+
+import logging
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from haop.endpoint import findings
+from haop.engines.base import Note
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.service import State
+from haop.operations.cluster import Cluster
+from haop.runtimes.base import Repeatable
+from haop.runtimes.processes import port_holder
+from haop.sidecars.endpoint import PrimaryEndpoint, ReplicaEndpoint
+from haop.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
+_HOLD_SECONDS = 10  # then clients go on, whatever has become of haop
+_READY_SECONDS = 10.0
+
+
+def check(cluster: Cluster) -> None:
+    """With processes, refuse what would keep it from starting. For containers their runtime does that.
+
+    Raises:
+        Refused: HAProxy is not installed, or a port is in use.
+    """
+    spec = cluster.project.spec
+    if not spec.endpoint or spec.in_containers:
+        return
+    if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
+        hint = "install it (Debian: apt-get install haproxy), or remove [endpoint] from haop.toml"
+        raise Refused("[endpoint] needs haproxy, which is not installed", hint=hint)
+    for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
+        port = spec.sidecars[name].port
+        if cluster.runtime.state(name).state is State.ABSENT and (holder := port_holder(port)):
+            hint = "stop it, or set another port under [endpoint] in haop.toml"
+            raise Refused(f"port {port} of {name} is in use by {holder}", hint=hint)
+
+
+def await_primary(cluster: Cluster) -> None:
+    """Wait until it leads to the primary. That may be on an older timeline, if an operator has given up a newer one."""
+    if not _is_running(cluster, PrimaryEndpoint.name):
+        return
+    accept_older_timeline(cluster)
+    with suppress(DeadlineExceeded):  # then `haop status` says why
+        wait_until(
+            lambda: not findings.problem(cluster), deadline=_READY_SECONDS, pause=0.1, waiting_for="the endpoint"
+        )
+
+
+def accept_older_timeline(cluster: Cluster) -> None:
+    """For after haop has made sure that there is only one primary."""
+    for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
+        _tell(cluster, name, "forget")
+
+
+@contextmanager
+def waiting_clients(cluster: Cluster, note: Note) -> Iterator[Note]:
+    """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
+
+    def tell(event: str, node: str) -> None:
+        if event == "stopping":
+            _tell(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
+        note(event, node)
+
+    try:
+        yield tell
+    except BaseException:  # the primary may not have been stopped
+        _tell(cluster, PrimaryEndpoint.name, "resume")
+        raise
+
+
+def _is_running(cluster: Cluster, name: str) -> bool:
+    return name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING
+
+
+def _tell(cluster: Cluster, name: str, *arguments: str) -> None:
+    try:
+        if _is_running(cluster, name) and isinstance(cluster.runtime, Repeatable):
+            cluster.runtime.run_script(cluster.services()[name], *arguments)
+    except HaopError as error:
+        _LOG.debug("%s %s: %s", name, arguments[0], error.message)

@@ -1,0 +1,82 @@
+"""Findings about the way of applications to the primary."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+
+from haop.clock import SYSTEM_CLOCK
+from haop.errors import HaopError
+from haop.model.finding import Finding, Severity
+from haop.model.service import State
+from haop.model.status import ClusterStatus
+from haop.model.text import elapsed, one_line, shortened
+from haop.operations.cluster import Cluster
+from haop.runtimes.base import Repeatable
+from haop.sidecars.endpoint import PrimaryEndpoint
+
+RESTART = "guard restart"  # in the audit trail
+_RECENT = timedelta(minutes=15)
+_READ_ONLY = "25006"
+# A client that tries once, or finds the primary at its next attempt, does not keep writing there.
+_WATCHED, _PERSISTENT, _ATTEMPTS = timedelta(seconds=30), timedelta(seconds=2), 3
+
+
+def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """That it does not lead to the primary, that it has died, and that an application writes to a standby."""
+    if not status.primary:
+        return
+    name = PrimaryEndpoint.name
+    if name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING:
+        if why := problem(cluster):
+            yield Finding(
+                code="endpoint-refused", severity=Severity.ERROR, node=name,
+                message=f"the endpoint does not lead to the primary: {why}",
+                hint=f"give it what it needs: haop up; see why: haop logs --node {name}",
+            )  # fmt: skip
+        if at := _last_restart(cluster, name):
+            yield Finding(
+                code="endpoint-restarted", severity=Severity.INFO, node=name,
+                message=f"the endpoint died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
+                "its clients were disconnected",
+            )  # fmt: skip
+    for standby in status.standbys:
+        with suppress(HaopError):  # its host may have stopped answering
+            yield from _writes_to(cluster, standby.name)
+
+
+def problem(cluster: Cluster) -> str | None:
+    """Why the running endpoint does not lead to a primary; None if it does. Asked from within: it may have no port."""
+    assert isinstance(cluster.runtime, Repeatable)
+    try:
+        in_recovery = cluster.runtime.run_script(cluster.services()[PrimaryEndpoint.name], "check")
+    except HaopError as error:
+        return one_line(error.message.rpartition("failed: ")[2])
+    return "it leads to a standby" if in_recovery.strip() != "f" else None
+
+
+def _last_restart(cluster: Cluster, name: str) -> datetime | None:
+    """By its own script, or by the guard."""
+    since = SYSTEM_CLOCK.now() - _RECENT
+    by_script = (line.at for line in cluster.runtime.logs([name], since=since) if "HAProxy was killed" in line.message)
+    by_guard = (event.at for event in cluster.project.events(since) if (event.action, event.node) == (RESTART, name))
+    return max((*by_script, *by_guard), default=None)
+
+
+def _writes_to(cluster: Cluster, standby: str) -> Iterator[Finding]:
+    """From its log: such a client may connect anew for each attempt."""
+    lines = cluster.runtime.logs([standby], since=SYSTEM_CLOCK.now() - _WATCHED)
+    refused = [line for line in lines if line.code == _READ_ONLY and not (line.client or "").startswith("haop")]
+    if len(refused) < _ATTEMPTS or refused[-1].at - refused[0].at < _PERSISTENT:
+        return
+    client = one_line(shortened(refused[-1].client or "", 60))
+    named = f" ({client})" if client not in {"", "[unknown]"} else ""
+    address = "haop dsn; if it takes only one host, add [endpoint] to haop.toml"
+    if cluster.project.spec.endpoint:
+        address = "haop dsn --route endpoint"
+    # Of no node: a switchover to that standby must stay possible.
+    yield Finding(
+        code="writes-to-standby", severity=Severity.WARNING,
+        message=f"an application{named} keeps writing to the standby {standby}: {len(refused)} writes failed in "
+        f"the last {_WATCHED.seconds} s",
+        hint=f"give it an address that follows the primary: {address}",
+    )  # fmt: skip

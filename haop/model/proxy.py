@@ -1,0 +1,97 @@
+"""The table `[endpoint]` of `haop.toml`: one address for the primary, and one for a standby."""
+
+import ipaddress
+import re
+from dataclasses import dataclass
+from typing import Self
+
+from haop.model.table import SpecError, Table
+
+TABLE = "endpoint"
+LOOPBACK = "127.0.0.1"
+EVERY_ADDRESS = "0.0.0.0"  # noqa: S104 - only where haop.toml asks for it
+PORT = 5450
+PRIMARY_NAME, REPLICA_NAME = "db", "db-replica"  # on the network of a Compose stack
+WAIT_SECONDS = 30  # of a new connection while there is no primary; Patroni may need 20 s
+_LOWEST_PORT = 1024  # it does not run as root
+_SERVICE = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProxySpec:
+    """Where the endpoint listens, and for whom. A port of 0 is not published."""
+
+    port: int = PORT
+    replica_port: int = PORT + 1
+    listen: str = LOOPBACK
+    allow: tuple[str, ...] = ()  # networks of clients, besides its own
+    service: str | None = None  # of the application's Compose project, in whose place it runs
+
+    @classmethod
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """Validate the table; None without it, or with `enabled = false`.
+
+        Raises:
+            SpecError: a key cannot be used.
+        """
+        enabled = table.flag("enabled", default=True) and given
+        port = table.whole("port", at_least=0, at_most=65534, default=PORT)
+        made = cls(
+            port=port,
+            replica_port=table.whole("replica_port", at_least=0, at_most=65535, default=port and port + 1),
+            listen=table.text("listen", LOOPBACK) or LOOPBACK,
+            allow=tuple(table.texts("allow")),
+            service=table.shaped("service", _SERVICE, "the name of a Compose service"),
+        )
+        table.close()
+        made._check(table)
+        return made if enabled else None
+
+    def _check(self, table: Table) -> None:
+        if self.port and self.port == self.replica_port:
+            raise SpecError(table.key("replica_port"), f"{self.port} is already {table.key('port')}")
+        try:
+            is_loopback = ipaddress.IPv4Address(self.listen).is_loopback
+        except ValueError:
+            raise SpecError(table.key("listen"), f"expected an IPv4 address, not {self.listen!r}") from None
+        for network in self.allow:
+            try:
+                ipaddress.IPv4Network(network)
+            except ValueError:
+                problem = f"expected IPv4 networks such as 10.0.0.0/24, not {network!r}"
+                raise SpecError(table.key("allow"), problem) from None
+        if not is_loopback and not self.allow:
+            problem = 'with listen, name the networks of the clients, such as ["10.0.0.0/24"]; all: ["0.0.0.0/0"]'
+            raise SpecError(table.key("allow"), problem)
+
+    def check_runtime(self, runtime: str) -> None:
+        """Check the keys that depend on where it runs.
+
+        Raises:
+            SpecError: one cannot be used there.
+        """
+        if runtime == "compose":
+            return
+        if self.service:
+            raise SpecError(f"{TABLE}.service", 'only with runtime = "compose"')
+        for key, port in (("port", self.port), ("replica_port", self.replica_port)):
+            if port < _LOWEST_PORT:
+                raise SpecError(f"{TABLE}.{key}", f"expected a port from {_LOWEST_PORT}, not {port}")
+        if runtime == "hosts" and self.listen not in {LOOPBACK, EVERY_ADDRESS}:
+            raise SpecError(f"{TABLE}.listen", f'it runs on each host: expected "{LOOPBACK}" or "{EVERY_ADDRESS}"')
+
+    @property
+    def ports(self) -> tuple[int, ...]:
+        """Those that it uses on its machine."""
+        return tuple(filter(None, (self.port, self.replica_port)))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """What clients call it, besides localhost: TLS ends at the servers, so their certificates need these."""
+        own = () if self.listen in {LOOPBACK, EVERY_ADDRESS} else (self.listen,)
+        return PRIMARY_NAME, REPLICA_NAME, *filter(None, [self.service]), *own
+
+    @property
+    def reached_at(self) -> str:
+        """Its address for clients on the same machine."""
+        return LOOPBACK if self.listen == EVERY_ADDRESS else self.listen

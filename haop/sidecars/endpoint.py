@@ -1,0 +1,114 @@
+"""The endpoint on one machine: HAProxy, twice, because `db` and `db-replica` have the same port."""
+
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import ClassVar, Self
+
+from haop.model import passfile
+from haop.model.proxy import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME, REPLICA_NAME, TABLE, WAIT_SECONDS, ProxySpec
+from haop.model.service import Service
+from haop.model.sidecar import Sidecar, Surroundings
+from haop.model.table import Table
+from haop.shipped import built, shipped
+
+INNER_PORT = 5432
+_USER = "65534"  # templates/endpoint/endpoint.sh.j2 has it, too
+_WAITING = 2000  # connections besides those that a server takes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PrimaryEndpoint(Sidecar):
+    """Leads to the primary."""
+
+    name: ClassVar[str] = TABLE
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
+    logs_as_node: ClassVar[bool] = True
+    templates: ClassVar[tuple[str, ...]] = ("endpoint/endpoint.sh", "endpoint/follow.lua")
+    leads_to: ClassVar[str] = "primary"
+    alias: ClassVar[str] = PRIMARY_NAME
+
+    settings: ProxySpec
+    port: int
+    image: str | None = None
+
+    @classmethod
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """The sidecar, if `haop.toml` has the table."""
+        settings = ProxySpec.from_table(table, given=given)
+        return cls.of(settings) if settings else None
+
+    @classmethod
+    def of(cls, settings: ProxySpec) -> Self:
+        """With its port of these settings."""
+        return cls(settings=settings, port=settings.port)
+
+    @property
+    def guest_of(self) -> str | None:
+        """See `Sidecar`."""
+        return self.settings.service
+
+    def service(self, around: Surroundings) -> Service:
+        """The service. It logs in to the nodes as the monitoring role."""
+        nodes = (
+            # With the name of the network: that of an adopted application may have its own db1.
+            f"{name} {f'{name}.{around.cluster}' if around.apart else place.host} {place.port}\n"
+            for name, place in zip(around.nodes, around.places, strict=True)
+        )
+        secrets = {"nodes": "".join(nodes), "password": f"{around.secrets['MONITOR_PASSWORD']}\n"}
+        secrets |= {"ca.crt": around.authority} if around.authority else {}
+        secrets |= {"passfile": _passfile(around)} if self.guest_of else {}
+        dockerfile, scripts = shipped("compose") / "endpoint" / "Dockerfile", shipped("templates") / "endpoint"
+        own = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
+        return Service(
+            name=self.name, image=built("haop-endpoint", dockerfile, base=around.image), build="./endpoint",
+            arguments={"BASE": around.image}, files={"endpoint/Dockerfile": dockerfile}, script=self.templates[0],
+            user=_USER, reloads=True, reaps=True, stop_signal="SIGINT", is_guest=bool(self.guest_of),
+            address=self.settings.listen, port=self.port, listens_on=INNER_PORT, aliases=(self.alias,),
+            environment={
+                "HAOP_SECRETS": "/run/secrets", "HAOP_BINDIR": "", "HAOP_LEADS_TO": self.leads_to,
+                "HAOP_BIND": EVERY_ADDRESS if around.apart else " ".join(dict.fromkeys(own)),
+                "HAOP_PORT": str(INNER_PORT if around.apart else self.port),
+                "HAOP_ALLOW": " ".join(self.settings.allow),
+                "HAOP_CONNECTIONS": str(_WAITING * (2 + around.max_connections // _WAITING)),
+                "HAOP_WAIT": str(WAIT_SECONDS), "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
+                # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
+                "HAOP_SCRIPT": built("endpoint", scripts / "endpoint.sh.j2", scripts / "follow.lua.j2"),
+            },
+            secrets={PurePosixPath(name): text for name, text in secrets.items()},
+        )  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicaEndpoint(PrimaryEndpoint):
+    """Leads to a standby while one streams, else to the primary."""
+
+    name: ClassVar[str] = f"{TABLE}-replica"
+    table: ClassVar[str] = TABLE
+    port_key: ClassVar[str] = "replica_port"
+    leads_to: ClassVar[str] = "standby"
+    alias: ClassVar[str] = REPLICA_NAME
+
+    @classmethod
+    def of(cls, settings: ProxySpec) -> Self:
+        """With its port of these settings."""
+        return cls(settings=settings, port=settings.replica_port)
+
+    @property
+    def guest_of(self) -> None:
+        """None: an application that knows one host has no use for it."""
+
+
+def endpoints(settings: ProxySpec) -> dict[str, Sidecar]:
+    """Both services, by name."""
+    return {kind.name: kind.of(settings) for kind in (PrimaryEndpoint, ReplicaEndpoint)}
+
+
+def _passfile(around: Surroundings) -> str:
+    """The adopted container let psql in without a password."""
+    accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
+    lines = (
+        passfile.line_of_host(host, user, password)
+        for host in ("localhost", LOOPBACK)
+        for user, password in accounts.items()
+    )
+    return "".join(f"{line}\n" for line in lines)

@@ -1,0 +1,1 @@
+"""The endpoint: one address for the primary."""

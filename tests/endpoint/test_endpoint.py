@@ -1,0 +1,309 @@
+"""An application that knows one host: what it can do through the endpoint, and what a failure costs it."""
+
+import json
+import os
+import re
+import signal
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import psutil
+import psycopg
+import pytest
+
+from haop.control import guard_hold
+from haop.endpoint.addresses import address
+from haop.model.service import State
+from haop.operations import rebuild, status, switchover
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.compose import stacks
+from tests.conftest import only_compose, only_local
+from tests.support import Quiet
+
+
+@pytest.fixture(scope="module")
+def shop(runtime: str) -> Iterator[Cluster]:
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime=runtime, guard=True, endpoint=True)
+        with support.running(made) as cluster:
+            with connect(cluster) as link:
+                link.execute("CREATE TABLE orders (id serial PRIMARY KEY)")
+            yield cluster
+
+
+def connect(cluster, *, read=False, login=None, **more):
+    """With verify-full and channel binding where the servers have TLS, and no time limit."""
+    place = address(cluster.project.spec, read=read, network=False)
+    parameters = (login or cluster.accounts.application).parameters() | more
+    return psycopg.connect(host=place.host, port=place.port, autocommit=True, **parameters)
+
+
+def reached(cluster, *, read=False):
+    with suppress(psycopg.OperationalError), connect(cluster, read=read, connect_timeout=2) as link:
+        return link.execute("SHOW cluster_name").fetchone()[0]
+    return None
+
+
+def await_reached(cluster, node, *, read=False):
+    wait_until(lambda: reached(cluster, read=read) == node, deadline=60, waiting_for=f"the endpoint to lead to {node}")
+
+
+def codes(cluster):
+    return {finding.code for finding in status.observe(cluster).findings}
+
+
+class Writer:
+    """Connects again at once after an error."""
+
+    def __init__(self, cluster):
+        self.cluster, self.ids, self.broken, self.refused = cluster, [], [], []
+
+    def run(self, until):
+        while not until.is_set():
+            try:
+                link = connect(self.cluster)
+            except psycopg.Error as error:
+                self.refused.append(str(error))
+                continue
+            with link:
+                try:
+                    while not until.wait(0.005):
+                        self.ids.append(link.execute("INSERT INTO orders DEFAULT VALUES RETURNING id").fetchone()[0])
+                except psycopg.Error as error:
+                    self.broken.append(str(error))
+
+
+@contextmanager
+def writing(cluster):
+    until, writers = threading.Event(), [Writer(cluster) for _ in range(4)]
+    threads = [threading.Thread(target=writer.run, args=(until,), daemon=True) for writer in writers]
+    for thread in threads:
+        thread.start()
+    try:
+        await_writes(writers)
+        yield writers
+        await_writes(writers)
+    finally:
+        until.set()
+        for thread in threads:
+            thread.join(60)
+
+
+def await_writes(writers):
+    before = [len(writer.ids) + 1 for writer in writers]
+    wait_until(
+        lambda: all(len(writer.ids) > count for writer, count in zip(writers, before, strict=True)),
+        deadline=60, waiting_for="every client to write",
+    )  # fmt: skip
+
+
+def await_other_primary(cluster, old):
+    wait_until(
+        lambda: (found := cluster.engine.observe(frozenset({old})).primary) and found.name != old,
+        deadline=60, pause=0.1, waiting_for="a promotion",
+    )  # fmt: skip
+
+
+@pytest.mark.core
+def test_a_kill_a_hang_and_a_switchover_cost_each_session_one_reconnect(shop):
+    def move(_):
+        with guard_hold.hold(shop.project, "switchover"):
+            switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
+
+    for fault in (shop.runtime.kill, shop.runtime.pause, move):
+        old = support.primary_of(shop)
+        with writing(shop) as writers:
+            fault(old)
+            await_other_primary(shop, old)
+        assert [(len(writer.broken), writer.refused) for writer in writers] == [(1, [])] * 4
+        with connect(shop) as link:
+            kept = {row[0] for row in link.execute("SELECT id FROM orders")}
+        assert kept >= {each for writer in writers for each in writer.ids}
+        support.await_health(shop, 90)
+
+
+def test_everything_that_a_session_can_do_works(shop):
+    admin = shop.accounts.admin
+    with connect(shop, options="-c statement_timeout=1234") as listener, connect(shop, login=admin) as other:
+        assert listener.execute("SHOW statement_timeout").fetchone() == ("1234ms",)
+        listener.execute("LISTEN news")
+        listener.execute("SELECT pg_advisory_lock(7)")
+        with connect(shop) as second:
+            assert second.execute("SELECT pg_try_advisory_lock(7)").fetchone() == (False,)
+            second.execute("NOTIFY news, 'hello'")
+        assert [each.payload for each in listener.notifies(timeout=10, stop_after=1)] == ["hello"]
+        with listener.cursor().copy("COPY (SELECT generate_series(1, 50000)) TO STDOUT") as rows:
+            assert sum(1 for _ in rows) == 50000
+        with ThreadPoolExecutor(1) as pool:
+            sleeping = pool.submit(other.execute, "SELECT pg_sleep(60)")
+            wait_until(lambda: other.cancel_safe() or sleeping.done(), deadline=20, waiting_for="the cancel request")
+            assert isinstance(sleeping.exception(), psycopg.errors.QueryCanceled)
+    with connect(shop, login=admin, replication="database") as link:
+        assert link.execute("IDENTIFY_SYSTEM", prepare=False).fetchone()
+
+
+def test_sessions_stay_if_only_the_endpoints_own_is_ended(shop):
+    own = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop endpoint'"
+    primary = support.primary_of(shop)
+    with writing(shop) as writers:
+        ended = set(support.sql(shop, primary, own))
+        support.sql(shop, primary, own.replace("pid", "pg_terminate_backend(pid)"))
+        wait_until(lambda: len(set(support.sql(shop, primary, own)) - ended) == 2, deadline=30, waiting_for="new ones")
+    assert [writer.broken + writer.refused for writer in writers] == [[]] * 4
+
+
+def test_reads_have_a_standby_while_one_streams(shop):
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    await_reached(shop, standby, read=True)
+    with guard_hold.hold(shop.project, "test"):
+        shop.runtime.stop(standby)
+        await_reached(shop, primary, read=True)
+        up(shop, Quiet())
+    await_reached(shop, standby, read=True)
+
+
+def test_without_a_primary_a_connection_waits_and_reaches_no_standby(shop):
+    primary = support.primary_of(shop)
+    with guard_hold.hold(shop.project, "test"), ThreadPoolExecutor(1) as pool:
+        shop.runtime.stop(primary)
+        waiting = pool.submit(connect, shop)
+        with pytest.raises(psycopg.errors.ConnectionTimeout):
+            connect(shop, connect_timeout=2)
+        assert not waiting.done()
+        shop.runtime.start(shop.services()[primary])  # as after a reboot: no command tells the endpoint
+        with waiting.result() as link:
+            assert link.execute("SHOW cluster_name").fetchone() == (primary,)
+    support.await_health(shop, 90)
+
+
+def test_data_that_are_marked_as_fenced_get_no_client(shop):
+    primary = support.primary_of(shop)
+    with connect(shop) as before:
+        support.by_hand(shop, primary, 'touch "$PGDATA/FENCED.txt"')
+        try:
+            with pytest.raises(psycopg.OperationalError):
+                before.execute("SELECT pg_sleep(30)")
+            assert reached(shop) is None
+            assert "endpoint-refused" in codes(shop)
+        finally:
+            support.by_hand(shop, primary, 'rm "$PGDATA/FENCED.txt"')
+    await_reached(shop, primary)
+
+
+def test_writes_do_not_go_back_to_an_older_timeline_until_the_newer_one_is_void(shop):
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    with guard_hold.hold(shop.project, "test"), connect(shop) as before:
+        support.sql(shop, standby, "SELECT pg_promote()")
+        await_reached(shop, standby)
+        with pytest.raises(psycopg.OperationalError):
+            before.execute("SELECT 1")
+        shop.runtime.stop(standby)
+        assert reached(shop) is None
+        rebuild.execute(shop, standby, Quiet())
+    await_reached(shop, primary)
+    support.await_health(shop, 90)
+
+
+def test_the_guard_starts_it_again_and_a_drill_proves_it(haop, shop):
+    done = haop("-C", str(shop.project.root), "drill", "run", "endpoint-killed", "--yes", "--json")
+    assert done.code == 0, done
+    report = json.loads(done.out)
+    assert (report["settings"]["route"], report["lost_writes"], report["new_primary"]) == ("endpoint", 0, None)
+    assert report["refused_writes"] > 0
+    assert [event.node for event in shop.project.events() if event.action == "guard restart"] == ["endpoint"]
+    assert "endpoint-restarted" in codes(shop)
+
+
+@only_local  # the same script; here its processes are at hand
+def test_a_killed_haproxy_is_started_again_without_haop(shop):
+    script = support.local(shop).data.process("endpoint-replica")
+    (server,) = (child for child in script.children() if child.name() == "haproxy")
+    with guard_hold.hold(shop.project, "test"):
+        os.kill(server.pid, signal.SIGKILL)
+        psutil.wait_procs([server], timeout=10)
+        await_reached(shop, support.standby_of(shop), read=True)
+    assert "HAProxy was killed" in "".join(line.message for line in shop.runtime.logs(["endpoint-replica"]))
+
+
+@pytest.mark.parametrize(("option", "route"), [((), "endpoint"), (("--route", "direct"), "direct")])
+def test_a_drill_goes_through_it_unless_told_otherwise(haop, shop, option, route):
+    done = haop("-C", str(shop.project.root), "drill", "failover", "--yes", "--json", *option)
+    assert done.code == 0, done
+    assert json.loads(done.out)["settings"]["route"] == route
+    support.await_health(shop, 90)
+
+
+@only_compose
+def test_the_network_has_both_names_and_verify_full_accepts_them(shop):
+    await_reached(shop, support.standby_of(shop), read=True)
+    ask = 'PGPASSWORD=$(cat /run/secrets/owner_password) psql -XAt -c "SELECT pg_is_in_recovery()" "%s"'
+    address = "host=%s user=shop sslmode=verify-full sslrootcert=/run/secrets/ca.crt channel_binding=require"
+    answers = [stacks.execute(shop, "db1", ask % (address % host)).strip() for host in ("db", "db-replica")]
+    assert answers == ["f", "t"]
+
+
+@only_compose
+def test_a_client_of_another_network_is_rejected(shop):
+    network, endpoint = f"{shop.project.spec.name}-other", stacks.container(shop, "endpoint")
+    stacks.docker("network", "create", network)
+    try:
+        stacks.docker("network", "connect", network, endpoint)
+
+        def is_ready(where):
+            image = f"postgres:{shop.project.spec.postgres}"
+            return stacks.ask("run", "--rm", "--network", where, image, "pg_isready", "-h", endpoint).returncode == 0
+
+        assert (is_ready(shop.project.spec.name), is_ready(network)) == (True, False)
+    finally:
+        stacks.ask("network", "disconnect", network, endpoint)
+        stacks.docker("network", "rm", network)
+
+
+def test_an_application_that_keeps_writing_to_a_standby_is_a_finding(shop):
+    standby = support.standby_of(shop)
+
+    def write():
+        with support.connect(shop, standby, shop.accounts.application) as link:
+            link.execute("SET application_name = 'shop web'")
+            with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+                link.execute("INSERT INTO orders DEFAULT VALUES")
+
+    write()
+    assert "writes-to-standby" not in codes(shop)
+    for _ in range(3):
+        time.sleep(0.8)
+        write()
+    found = status.observe(shop)
+    (finding,) = (each for each in found.findings if each.code == "writes-to-standby")
+    assert f"(shop web) keeps writing to the standby {standby}" in finding.message
+    assert (str(found.health), status.disturbance(shop, found)) == ("degraded", None)
+    with guard_hold.hold(shop.project, "test"):  # which also ends the finding, for the next test
+        switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
+
+
+def test_it_is_added_to_a_running_cluster_and_knows_a_later_node_without_a_restart(folder, runtime):
+    with support.running(support.make_project(folder / "shop", runtime=runtime)) as first:
+        config = first.project.root / "haop.toml"
+        config.write_text(f"{config.read_text()}\n{support.endpoint_table(runtime)}")
+        second = Cluster.of(load(first.project.root))
+        try:
+            assert not [each for each in up(second, Quiet()).findings if each.severity in {"error", "warning"}]
+            assert reached(second) == "db1"
+            node = f'[[nodes]]\nname = "db3"\nport = {support.free_ports(1)}\n\n[objectives]'
+            config.write_text(re.sub(r"(?m)^\[objectives\]", node, config.read_text()))
+            second = Cluster.of(load(first.project.root))
+            with connect(second) as kept:
+                assert "restart-needed" not in {each.code for each in up(second, Quiet()).findings}
+                kept.execute("SELECT 1")
+            switchover.execute(second, switchover.plan(second, "db3"), Quiet(), lambda *_: None)
+            assert reached(second) == "db3"
+            assert second.runtime.state("endpoint").state is State.RUNNING
+        finally:
+            support.end(second)
