@@ -22,6 +22,7 @@ from haop.sidecars.registry import KINDS
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
 SALVAGE = "salvage"  # in STATE: WAL that a rewind or a rebuild discarded
+_GUEST = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
 
@@ -191,6 +192,8 @@ def actor() -> str:
 def find(start: Path) -> Path:
     """The project folder of `start`: the nearest folder, from there upwards, that has a `haop.toml`.
 
+    In the folder of an application whose database was adopted in place, it is the sub-folder that this has made.
+
     Raises:
         Refused: there is none.
     """
@@ -198,6 +201,9 @@ def find(start: Path) -> Path:
     for folder in (start, *start.parents):
         if (folder / CONFIG).is_file():
             return folder
+    adopted = [file.parent for file in start.glob(f"*/{CONFIG}") if (file.parent / STACK / _GUEST).is_file()]
+    if len(adopted) == 1:
+        return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 

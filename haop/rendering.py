@@ -123,7 +123,8 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         bindir=spec.local.bindir, image=spec.compose.image, sidecars=spec.sidecars, kinds=[kind.name for kind in KINDS],
     )  # fmt: skip
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
-    env, shape = environment.get_template("env.j2"), {"name": spec.name, "runtime": spec.runtime, "keys": keys}
+    env = environment.get_template("env.j2")
+    shape = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {
         "haop.toml": toml,
         ".env": env.render(
@@ -143,6 +144,11 @@ def haproxy(values: Mapping[str, object]) -> dict[str, str]:
     """The files of the endpoint on a host, by name."""
     files = _rendered(["endpoint/haproxy.cfg", "endpoint/wait.lua"], values)
     return {name.removeprefix("endpoint/"): text for name, text in files.items()}
+
+
+def override(values: Mapping[str, object]) -> str:
+    """The lines for an application's Compose project that make the endpoint its database service."""
+    return _rendered(["endpoint/override.yaml"], values)["endpoint/override.yaml"]
 
 
 def manifest(values: Mapping[str, object]) -> str:

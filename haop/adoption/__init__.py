@@ -1,1 +1,1 @@
-"""`haop adopt`: an existing PostgreSQL becomes the first node of a cluster."""
+"""`haop adopt`: an existing container becomes a cluster. `plan` decides, `adopt` does it, `undo` takes it back."""

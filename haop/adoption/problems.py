@@ -1,9 +1,11 @@
 """Why a database cannot be adopted, each reason with a hint. Pure."""
 
+import shlex
+from collections.abc import Collection
 from pathlib import PurePosixPath
 
-from haop.model.adoption import SQL_NAME, OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
-from haop.model.spec import POSTGRES_VERSIONS
+from haop.model.adoption import OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
+from haop.model.spec import POSTGRES_VERSIONS, SQL_NAME
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28
@@ -56,8 +58,8 @@ def of_container(old: OldContainer) -> list[Remark]:
     )
 
 
-def of_server(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
-    """The problems of the server, its disk and its roles."""
+def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collection[str] = ()) -> list[Remark]:
+    """The problems of the server, its disk and its roles; `known` are the roles whose passwords haop has."""
     replication = applicable(
         (server.in_recovery, "standby", "it is a standby", "adopt its primary"),
         (
@@ -79,7 +81,7 @@ def of_server(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
             "CREATE DATABASE postgres",
         ),
     )
-    return [*replication, *_of_disk(old, server, nodes), *_of_roles(old, server)]
+    return [*replication, *_of_disk(old, server, nodes), *_of_roles(old, server, known)]
 
 
 def _of_disk(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
@@ -120,10 +122,10 @@ def _of_disk(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
     )
 
 
-def _of_roles(old: OldContainer, server: OldServer) -> list[Remark]:
+def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> list[Remark]:
     postgres = server.role("postgres")
     others = [role for role in server.roles if role.login and role.name not in {old.login, "postgres"}]
-    md5 = [role.name for role in others if (role.verifier or "").startswith("md5")]
+    md5 = [role.name for role in others if (role.verifier or "").startswith("md5") and role.name not in known]
     passwordless = [role.name for role in others if role.verifier is None] if server.lax else []
     return applicable(
         (
@@ -136,7 +138,7 @@ def _of_roles(old: OldContainer, server: OldServer) -> list[Remark]:
             bool(md5),
             "md5",
             f"roles with MD5 passwords, which could not log in to a haop cluster: {', '.join(md5)}",
-            "SET password_encryption = 'scram-sha-256', then \\password ROLE in psql",
+            "give haop their passwords: --passfile; or SET password_encryption = 'scram-sha-256', then \\password ROLE",
         ),
         (
             bool(passwordless),
@@ -147,30 +149,65 @@ def _of_roles(old: OldContainer, server: OldServer) -> list[Remark]:
     )
 
 
+def in_place(old: OldContainer, server: OldServer, unknown: Collection[str]) -> list[Remark]:
+    """What would break an application that is not changed; `unknown` are roles that would get a new password."""
+    taken = Taken.of(old.mounts, server.data, server.major)
+    apart = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
+    lines = ", ".join(f"line {number} ({text})" for number, text in server.trusting)
+    edits = "; ".join(f"{number}s/trust/scram-sha-256/" for number, _ in server.trusting)
+    inside, login = f"docker compose exec {old.service}", shlex.quote(old.login)
+    cure = (
+        f"set a password, and give it to the application: {inside} psql -U {login} -d postgres -c '\\password'",
+        f"then replace trust: {inside} sed -i '{edits}' {shlex.quote(server.hba_file)}",
+        "in your Compose file, replace POSTGRES_HOST_AUTH_METHOD by POSTGRES_PASSWORD; docker compose up --detach",
+    )
+    return applicable(
+        (
+            bool(server.trusting),
+            "trust",
+            f"it lets other machines in without a password: {lines} of {server.hba_file}",
+            "; ".join(cure),
+        ),
+        (
+            bool(unknown) and not server.trusting,
+            "unknown-password",
+            f"haop needs the password of {' and '.join(unknown)}, and a new one would lock the application out",
+            "give it in a file with the line *:*:*:ROLE:PASSWORD: --passfile FILE",
+        ),
+        (
+            any(mount.anonymous and taken and mount.source == taken.volume for mount in old.mounts),
+            "unnamed-volume",
+            "its data are in an anonymous volume: without the override file the service would start with no data",
+            f"pg_dump it into a service with a named volume; {apart}",
+        ),
+        (
+            old.host_network,
+            "host-network",
+            "it has network_mode: host, so it cannot be on the network of the nodes",
+            f"give it ports instead; {apart}",
+        ),
+    )
+
+
 def application(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
     """The application's database, or why it cannot be determined."""
-    candidates = {database.name: database for database in server.databases if database.name != "postgres"}
+    databases = {database.name: database for database in server.databases}
+    others = [name for name in databases if name != "postgres"]
     name = requested or old.environment.get("POSTGRES_DB") or old.login
-    if not requested and name not in candidates and len(candidates) == 1:
-        name = next(iter(candidates))
-    if name in candidates and SQL_NAME.fullmatch(name):
-        return candidates[name]
-    names = ", ".join(candidates)
+    is_default = name == "postgres" and not (requested or old.environment.get("POSTGRES_DB"))
+    if not requested and (name not in databases or is_default) and len(others) <= 1:
+        name = others[0] if others else "postgres"
+    if name in databases and SQL_NAME.fullmatch(name):
+        return databases[name]
     problem, *_ = applicable(
         (
-            name in candidates,
+            name in databases,
             "database-name",
-            f"the name of database {name} has characters other than a-z, 0-9 and _",
-            "ALTER DATABASE ... RENAME TO ...",
+            f"the name of database {name} has characters other than letters a-z and A-Z, digits, _, - and dots",
+            "name another one for haop psql and drills, as all are replicated: --database",
         ),
-        (requested is not None, "database", f"it has no database {requested}", f"it has: {names or 'only postgres'}"),
-        (
-            not candidates,
-            "database",
-            "its only database is postgres, which haop uses for administration",
-            "connected to template1: ALTER DATABASE postgres RENAME TO app; CREATE DATABASE postgres",
-        ),
-        (True, "database", f"it has several databases: {names}", "name the application's database: --database"),
+        (requested is not None, "database", f"it has no database {requested}", f"it has: {', '.join(databases)}"),
+        (True, "database", f"it has several databases: {', '.join(others)}", "name the application's: --database"),
     )
     return problem
 

@@ -1,6 +1,6 @@
 """What to know before an adoption: changes for applications, for the data and in the old Compose project."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from haop.model.adoption import OldContainer, OldDatabase, OldServer, Remark, applicable
 from haop.model.spec import ClusterSpec
@@ -14,17 +14,28 @@ _UNSAFE = {
 _UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql")
 
 
-def of_access(
-    old: OldContainer, server: OldServer, spec: ClusterSpec, database: OldDatabase, *, known: bool
-) -> list[Remark]:
-    """Roles and passwords. `known`: the container's initial password is still valid for its login."""
+def of_access(server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]) -> list[Remark]:
+    """Roles and passwords; `known` are the roles whose passwords haop has."""
     owner, postgres = server.role(spec.owner), server.role("postgres")
+    md5 = [role.name for role in server.roles if role.name in known and (role.verifier or "").startswith("md5")]
     return applicable(
         (
-            known and old.login in {spec.owner, "postgres"},
+            spec.owner in known,
             "password-kept",
-            f"applications that log in as {old.login} keep its password, which haop writes to .env",
+            f"applications that log in as {spec.owner} keep its password, which haop writes to .env",
             None,
+        ),
+        (
+            bool(md5),
+            "md5-converted",
+            f"the MD5 passwords of {', '.join(md5)} stay the same, and are stored as SCRAM",
+            "a driver from before 2018 may not know SCRAM",
+        ),
+        (
+            bool(owner) and spec.owner != database.owner,
+            "other-owner",
+            f"haop psql and haop dsn use {spec.owner}; {database.owner}, which owns {database.name}, stays as it is",
+            f"if they are to use {database.owner}, give haop its password: --passfile",
         ),
         (
             not owner,
@@ -33,7 +44,7 @@ def of_access(
             f"applications keep logging in as {database.owner}; before they use {spec.owner}, GRANT it what they need",
         ),
         (
-            bool(owner) and not (known and old.login == spec.owner),
+            bool(owner) and spec.owner not in known,
             "new-password",
             f"{spec.owner} gets a new password: the current one is unknown, or cannot be written to .env",
             "set DATABASE_PASSWORD of .env in the applications",
@@ -46,7 +57,7 @@ def of_access(
         ),
         (not postgres, "postgres-made", "haop creates a superuser postgres for itself", None),
         (
-            bool(postgres) and not (known and old.login == "postgres"),
+            bool(postgres) and "postgres" not in known and spec.owner != "postgres",
             "postgres-password",
             "the superuser postgres gets a new password: POSTGRES_PASSWORD in .env",
             None,
@@ -69,13 +80,13 @@ def of_access(
 def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
     """Changes of its address, and the old Compose project."""
     address, published = old.published.get(server.port, ("", 0))
-    port, hosts = spec.nodes[0].port, ",".join(node.name for node in spec.nodes)
+    port = spec.nodes[0].port
     return applicable(
         (
             bool(published) and address not in {"127.0.0.1", "::1"},
             "port",
             f"port {published}, now published on {address or 'every address'}, will be published on 127.0.0.1 only",
-            "clients on other machines need a tunnel or a proxy",
+            "for clients on other machines, set port, listen and allow under [endpoint] in haop.toml",
         ),
         (
             bool(published) and published != port,
@@ -87,7 +98,7 @@ def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Re
             bool(old.neighbours),
             "network",
             f"{', '.join(old.neighbours)} can no longer reach it as {old.service or old.name}:{server.port}",
-            f"connect them to network {spec.name}, and use host={hosts} target_session_attrs=read-write",
+            f"connect them to network {spec.name}, where db:5432 leads to the primary",
         ),
         (
             bool(old.dumpers),
@@ -100,6 +111,33 @@ def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Re
             "old-stack",
             f"the Compose project {old.stack} still declares it: `down --volumes` there deletes the volume if unused",
             f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
+        ),
+    )
+
+
+def of_service(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+    """What stays of its address, and what changes in the Compose project, in an adoption in place."""
+    assert spec.endpoint
+    others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
+    return applicable(
+        (
+            old.is_public,
+            "port-public",
+            "its port stays published to other machines, past the host's firewall; it admits "
+            + (", ".join(spec.endpoint.allow) or "only its own networks"),
+            "if they do not need it, write 127.0.0.1: before the port in your Compose file",
+        ),
+        (
+            bool(others),
+            "exec-password",
+            f"in `docker compose exec {old.service}`, psql asks for the password of {', '.join(others)}",
+            None,
+        ),
+        (
+            True,
+            "service-settings",
+            f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how PostgreSQL runs",
+            "change haop.toml, then: haop up",
         ),
     )
 

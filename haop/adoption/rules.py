@@ -1,12 +1,13 @@
 """How an existing database becomes a cluster: roles, passwords and settings. Pure."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 
 from haop.adoption import remarks
 from haop.model.adoption import (
-    SQL_NAME,
     Account,
     Adoption,
     OldContainer,
@@ -16,14 +17,16 @@ from haop.model.adoption import (
 )
 from haop.model.containers import ComposeSpec
 from haop.model.parameters import OWN_PARAMETERS
-from haop.model.spec import ClusterSpec, NodeSpec
+from haop.model.proxy import EVERY_ADDRESS, LOOPBACK, ProxySpec
+from haop.model.spec import SQL_NAME, ClusterSpec, NodeSpec
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}
 _SENDERS = {"max_wal_senders", "max_replication_slots"}
 _HAOP_ROLES = {"REPLICATION_USER": "replicator", "REWIND_USER": "rewinder", "MONITOR_USER": "monitor"}
-# Values that python-dotenv and Compose both read from .env.
-_VALID_IN_ENV = re.compile(r"[^'\\\x00-\x1f]+")
+# Values that python-dotenv and Compose both read from .env, between single quotes.
+_VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
+_KEYS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,10 +35,13 @@ class Wanted:
 
     name: str
     ports: tuple[int, ...]  # one for each node
-    database: str | None = None
+    in_place: bool = False
+    image: str | None = None  # another name for the old one
 
 
-def decide(old: OldContainer, server: OldServer, wanted: Wanted, database: OldDatabase, *, known: bool) -> Adoption:
+def decide(
+    old: OldContainer, server: OldServer, wanted: Wanted, database: OldDatabase, known: Mapping[str, str]
+) -> Adoption:
     """Plan the adoption of a database without problems.
 
     Args:
@@ -43,38 +49,67 @@ def decide(old: OldContainer, server: OldServer, wanted: Wanted, database: OldDa
         server: its server.
         wanted: the operator's choices.
         database: the application's database.
-        known: whether the container's initial password is still valid for its login.
+        known: the passwords that haop has found, by role.
     """
     taken = Taken.of(old.mounts, server.data, server.major)
     assert taken
-    known = known and bool(_VALID_IN_ENV.fullmatch(old.password))
-    owner = _owner(database, server)
+    known = _fit_for_env(known)
+    owner = _owner(old, server, database, known)
     parameters, dropped = carried(server, nodes=len(wanted.ports))
     first, *more = wanted.ports
     nodes = (NodeSpec("db1", first, taken.volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
         name=wanted.name, postgres=server.major, nodes=nodes, runtime="compose", database=database.name, owner=owner,
-        parameters=parameters, compose=ComposeSpec(image=old.image, shm_size="256m"),
+        parameters=parameters, compose=ComposeSpec(image=wanted.image or old.image, shm_size="256m"),
+        endpoint=_endpoint(old, server) if wanted.in_place else ProxySpec(port=0, replica_port=0),
     )  # fmt: skip
-    keys = {old.login: _password_key(old.login, owner)} if known else {}
-    accounts = []
-    if not (known and old.login == "postgres" and _is_scram(server, "postgres")):
-        accounts.append(Account(name="postgres", made=not server.role("postgres"), password_key="POSTGRES_PASSWORD"))  # noqa: S106 - a key
-    if server.role(owner) and not (known and old.login == owner and _is_scram(server, owner)):
-        accounts.append(Account(name=owner, made=False, password_key="DATABASE_PASSWORD"))  # noqa: S106 - a key
+    roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
+    accounts = {
+        role: Account(name=role, made=not server.role(role), password_key=key)
+        for key, role in roles.items()
+        if (role == "postgres" or server.role(role)) and not (role in known and _is_scram(server, role))
+    }
     return Adoption(
         container=old,
         taken=taken,
         spec=spec,
-        environment=_haop_roles(server, owner) | {key: old.password for key in keys.values() if key},
-        accounts=tuple(accounts),
+        environment=_haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known},
+        accounts=tuple(accounts.values()),
         remarks=(
-            *remarks.of_access(old, server, spec, database, known=known),
-            *remarks.of_place(old, server, spec),
+            *remarks.of_access(server, spec, database, known),
+            *(remarks.of_service if wanted.in_place else remarks.of_place)(old, server, spec),
             *remarks.of_container(old, spec),
             *remarks.of_data(server, spec, dropped),
         ),
     )
+
+
+def with_new_password(
+    old: OldContainer, server: OldServer, database: OldDatabase, known: Mapping[str, str]
+) -> list[str]:
+    """The roles that have a password, and would get another one."""
+    known = _fit_for_env(known)
+    needed = dict.fromkeys((_owner(old, server, database, known), "postgres"))
+    return [name for name in needed if name not in known and (role := server.role(name)) and role.verifier]
+
+
+def _fit_for_env(known: Mapping[str, str]) -> dict[str, str]:
+    return {role: password for role, password in known.items() if _VALID_IN_ENV.fullmatch(password)}
+
+
+def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
+    """With the old port; other machines are admitted as far as they were."""
+    address, port = old.published.get(server.port, ("", 0))
+    allow = []
+    for source in server.sources if old.is_public else ():
+        with suppress(ValueError):  # a host name, samenet, IPv6
+            network = IPv4Network("0.0.0.0/0" if source == "all" else source, strict=False)
+            allow += [] if network.is_loopback else [str(network)]
+    is_own = allow and address not in {"", EVERY_ADDRESS} and ":" not in address
+    return ProxySpec(
+        port=port, replica_port=0, listen=address if is_own else LOOPBACK, allow=tuple(sorted(set(allow))),
+        service=old.service,
+    )  # fmt: skip
 
 
 def carried(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
@@ -93,15 +128,15 @@ def carried(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
     return kept, dropped
 
 
-def _owner(database: OldDatabase, server: OldServer) -> str:
-    """The database's owner; a new role if that is postgres, which haop uses itself."""
-    if database.owner != "postgres" and SQL_NAME.fullmatch(database.owner):
-        return database.owner
-    return database.name if not server.role(database.name) else f"{database.name[:50]}_application"
-
-
-def _password_key(login: str, owner: str) -> str:
-    return "POSTGRES_PASSWORD" if login == "postgres" else "DATABASE_PASSWORD" if login == owner else ""
+def _owner(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
+    """The application's role: the database's owner, else the image's superuser; first one that keeps its password."""
+    usable = [
+        role.name
+        for role in map(server.role, (database.owner, old.login))
+        if role and role.login and SQL_NAME.fullmatch(role.name) and (role.superuser or role.name == database.owner)
+    ]
+    new = database.name if not server.role(database.name) else f"{database.name[:50]}_application"
+    return next(iter([*(name for name in usable if name in known), *usable]), new)
 
 
 def _is_scram(server: OldServer, name: str) -> bool:
@@ -123,18 +158,15 @@ def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
 def replaced(text: str, values: Mapping[str, str]) -> str:
     r"""The text of a `.env`, with new values for some keys.
 
-    >>> replaced("A=1\nB=2\n", {"B": "x y"})
-    "A=1\nB='x y'\n"
+    >>> print(replaced("A=1\nB=2\n", {"B": "it's"}), end="")
+    A=1
+    B='it\'s'
     """
     lines = []
     for line in text.splitlines(keepends=True):
         key = line.partition("=")[0]
-        plain = re.fullmatch(r"[A-Za-z0-9_-]+", values.get(key, "-"))
-        lines.append(
-            f"{key}={values[key]}\n"
-            if key in values and plain
-            else f"{key}='{values[key]}'\n"
-            if key in values
-            else line
-        )
+        value = values.get(key, "")
+        escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+        written = value if re.fullmatch(r"[A-Za-z0-9_-]+", value) else f"'{escaped}'"
+        lines.append(f"{key}={written}\n" if key in values else line)
     return "".join(lines)

@@ -6,14 +6,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder
+from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder, open_cluster
+from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.adoption.adopt import Begun
+    from haop.adoption.record import Record
     from haop.model.adoption import Adoption
 
 
-_UNDO = "to undo: db1 must be the primary (if it is not: haop switchover --to db1); run haop down, then:"
+_UNDO = "to undo it, with all data written since: haop adopt --undo"
 
 
 def register(app: typer.Typer) -> None:
@@ -23,60 +24,118 @@ def register(app: typer.Typer) -> None:
 
 def adopt(
     ctx: typer.Context,
-    container: Annotated[str, typer.Argument(metavar="CONTAINER", help="Container, Compose service or volume.")],
+    container: Annotated[
+        str | None, typer.Argument(metavar="CONTAINER", help="Compose service, container or volume.")
+    ] = None,
     directory: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Project folder; default: NAME-ha.")] = None,
     name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
     nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
     first_port: Annotated[
-        int | None, typer.Option(min=1024, max=65500, help="Port of db1; default: the port that clients use now.")
+        int | None, typer.Option(min=1024, max=65500, help="Port of db1; default: a free one, or with DIR the old one.")
     ] = None,
     database: Annotated[
         str | None, typer.Option(help="Application database; default: POSTGRES_DB, or the only one.")
     ] = None,
+    passfile: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Passwords that haop cannot find: lines *:*:*:ROLE:PASSWORD.")
+    ] = None,
+    undo: Annotated[bool, typer.Option("--undo", help="Give back the single container, with all data.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Turn a running postgres container into a cluster.
 
-    The container must use the official postgres image. It is stopped and kept, and its volume becomes the volume of
-    db1: no data are copied or deleted. Shows the plan and asks first. If it is interrupted, run the same command again
-    to continue. If the container cannot be adopted, haop lists every reason and exits with code 2.
+    In the folder of a Compose project, name its database service. That service becomes the endpoint of the cluster,
+    through an override file, so the application needs no change. With DIR, or the name of a container, the old
+    container is stopped and kept, and applications need a new address.
+
+    The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. If it is interrupted,
+    run the same command again to continue. If the container cannot be adopted, haop lists every reason and exits with
+    code 2.
 
     \b
     Examples:
-      haop adopt shop-db-1 --dry-run
-      haop adopt db ha --nodes 3
-      haop adopt shop_pgdata --yes --json
+      haop adopt db --dry-run
+      haop adopt db --nodes 3
+      haop adopt shop-db-1 ha --yes --json
+      haop adopt --undo
     """
+    if undo:
+        if directory or name or first_port or database or passfile:
+            raise Refused("--undo takes no folder and no settings", hint="in the project's folder: haop adopt --undo")
+        _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+        return
+    if not container:
+        raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
     from haop.adoption import adopt as operation
+    from haop.adoption import passwords
+    from haop.adoption import plan as planning
     from haop.cli.console import ERR, OUT, print_json
     from haop.cli.steps import Steps
     from haop.model.adoption import Adoption
 
     become_owner((folder(ctx) / (directory or "")).resolve())
-    wishes = operation.Wishes(name=name, nodes=nodes, first_port=first_port, database=database)
-    where, plan = operation.plan(container, folder(ctx), directory, wishes)
+    given = passwords.read(passfile) if passfile else ()
+    wishes = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=given)
+    where, plan = planning.plan(container, folder(ctx), directory, wishes)
     if not as_json:
         for line in _described(plan) if isinstance(plan, Adoption) else _resumed(plan):
             OUT.print(line, soft_wrap=True)
     finished = not isinstance(plan, Adoption) and plan.done
     if not (dry_run or finished):
-        confirm(f"Stop {_name(plan)} and use its data for db1 of the cluster in {where}?", assume=yes)
-        operation.execute(where, plan, Steps())
+        edit = f", append to {Path(plan.override.file).name}," if plan.override and not plan.override.is_new else ""
+        confirm(f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?", assume=yes)
+        operation.execute(where, plan, Steps(), given)
         finished = True
-        ERR.print(f"adopted; next: cd {quote(str(where))} && haop status", soft_wrap=True)
+        start = "" if plan.override else f"cd {quote(str(where))} && "
+        ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)
     if as_json:
         print_json(_document(where, plan, done=finished))
 
 
-def _name(plan: "Adoption | Begun") -> str:
+def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop.adoption import undo
+    from haop.cli.console import ERR, OUT, print_json
+    from haop.cli.steps import Steps
+
+    cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
+    begun, where, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
+    if word and word not in {begun.container, begun.taken.volume, begun.override and begun.override.service}:
+        raise Refused(f"the cluster in {where} was adopted from {begun.container}, not from {word}")
+    start = f"start {begun.container}"
+    if begun.override:
+        start = f"remove haop's lines from {Path(begun.override.file).name}, start {begun.override.service} as before"
+    steps = (
+        "make db1 the primary, stop the cluster",
+        f"move the data back within {begun.taken.volume}",
+        start,
+        f"once it answers, drop haop's roles, delete the volumes of {', '.join(n.name for n in spec.nodes[1:])}"
+        + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
+        f"rename the folder {where.name}",
+    )
+    if not as_json:
+        for line in ("steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""):
+            OUT.print(line, soft_wrap=True)
+    if not dry_run:
+        confirm(f"Replace the cluster '{spec.name}' by the single container {begun.container}?", assume=yes)
+        where = undo.execute(cluster, begun, Steps())
+        ERR.print(f"{begun.container} runs alone again; the cluster's files are in {where}", soft_wrap=True)
+    if as_json:
+        print_json({
+            "schema": "haop.adopt.undo/1", "container": begun.container, "folder": str(where), "done": not dry_run,
+        })  # fmt: skip
+
+
+def _name(plan: "Adoption | Record") -> str:
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
 def _described(plan: "Adoption") -> list[str]:
     """The plan as text."""
-    old, spec, taken = plan.container, plan.spec, plan.taken
+    from haop.adoption.override import copy_of
+
+    old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
     place = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
     move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
     accounts = ", ".join(account.name for account in plan.accounts)
@@ -86,30 +145,40 @@ def _described(plan: "Adoption") -> list[str]:
         f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
         "",
         "steps:",
-        f"  1. set the passwords of .env for: {accounts}" if accounts else "  1. passwords: unchanged (all match .env)",
-        f"  2. stop {old.name}; {_restart_policy(old.restart)}the container is kept",
+        "  1. create images, containers and haop's roles"
+        + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
+        f"  2. stop {old.name}: the database is unavailable for some seconds"
+        + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
         f"  3. reuse {place} for db1 ({move} {taken.after}; nothing is copied)",
-        f"  4. start db1, create roles and slots, clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
+        "  4. start db1"
+        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else ""),
+        f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
     ]
+    if override:
+        file = Path(override.file).name
+        how = (
+            f"new file {file}" if override.is_new else f"appended to {file} (a copy stays in {copy_of(override).name})"
+        )
+        lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
     if spec.parameters:
         carried = ", ".join(f"{key} = {value}" for key, value in spec.parameters.items())
         lines += ["", f"settings kept: {carried}"]
     if plan.remarks:
         lines += ["", "notes:"]
         lines += [f"  - {r.code}: {r.message}" + (f"\n      {r.hint}" if r.hint else "") for r in plan.remarks]
-    return [*lines, "", _UNDO, *(f"  {line}" for line in plan.undo), ""]
+    return [*lines, "", _UNDO, ""]
 
 
 def _restart_policy(before: str) -> str:
     return "" if before == "no" else f"set its restart policy to no (now {before}); "
 
 
-def _resumed(plan: "Begun") -> list[str]:
+def _resumed(plan: "Record") -> list[str]:
     state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
-    return [f"{plan.container} {state}", _UNDO, *(f"  {line}" for line in plan.undo), ""]
+    return [f"{plan.container} {state}", _UNDO, ""]
 
 
-def _document(where: Path, plan: "Adoption | Begun", *, done: bool) -> dict[str, Any]:
+def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
     """The plan as JSON, without secrets."""
     from dataclasses import asdict
 
@@ -118,6 +187,8 @@ def _document(where: Path, plan: "Adoption | Begun", *, done: bool) -> dict[str,
     document: dict[str, Any] = {
         "schema": "haop.adopt/1", "container": _name(plan), "folder": str(where), "done": done,
         "volume": asdict(plan.taken), "undo": plan.undo,
+        "override": {"file": plan.override.file, "new": plan.override.is_new, "text": plan.override.text}
+        if plan.override else None,
     }  # fmt: skip
     if isinstance(plan, Adoption):
         spec = plan.spec

@@ -8,21 +8,29 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 import docker
+from docker.errors import NotFound
 
 from haop.docker.engine import connect, translated
 from haop.docker.execution import run_inside
+from haop.docker.lookup import GUEST, IDENTITY
 from haop.docker.volumes import users
 from haop.errors import HaopError, Refused
 from haop.model import session
-from haop.model.adoption import NOTE, Mount, OldContainer, OldServer, Taken
+from haop.model.adoption import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
 
 _SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"
+_FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "config_files", "environment_file"))
 _ONEOFF = "com.docker.compose.oneoff"
 _STOP_SECONDS = 600
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
 _SHARED_NETWORKS = {"bridge", "host", "none"}
 
-_ASK, _MOVE = ((Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh"))
+_ASK, _MOVE, _MOVE_BACK = (
+    (Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh", "move_back.sh")
+)
+_UNLOGGED = "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
+# These override settings of the server, the database or the role that could make a session fail.
+_OPTIONS = {"PGOPTIONS": session.options(session.superuser(15))}
 
 _CREATE_POSTGRES = """
 SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') \\gexec
@@ -35,8 +43,8 @@ class Foreign:
     def __init__(self, client: docker.APIClient) -> None:
         self._client = client
 
-    def find(self, word: str) -> OldContainer:
-        """Find a container by its name or ID, its Compose service, or its volume.
+    def find(self, word: str, folder: Path | None = None) -> OldContainer:
+        """Find a container by its name or ID, its Compose service, or its volume; first the service of that folder.
 
         Raises:
             Refused: no container matches, or several do.
@@ -45,12 +53,14 @@ class Foreign:
             listed: list[dict[str, Any]] = self._client.containers(all=True)
         named = [c for c in listed if f"/{word}" in c["Names"] or (len(word) >= 12 and c["Id"].startswith(word))]
         serving = [c for c in listed if c["Labels"].get(_SERVICE) == word and c["Labels"].get(_ONEOFF) != "True"]
-        found = named or serving or users(self._client, word, stopped=True)
+        here = [c for c in serving if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()]
+        found = here or named or serving or users(self._client, word, stopped=True)
         if len(found) != 1:
             names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
             if found:
                 raise Refused(f"several containers match '{word}': {names}", hint="give the name of one: docker ps")
-            raise Refused(f"there is no container '{word}'", hint="list the containers: docker ps --all")
+            hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
+            raise Refused(f"there is no container '{word}'", hint=hint)
         with translated(f"inspect {word}"):
             return self._described(self._client.inspect_container(found[0]["Id"]))
 
@@ -70,15 +80,18 @@ class Foreign:
             image=self._image(config["Image"], found["Image"]),
             service=labels.get(_SERVICE),
             stack=labels.get(_STACK),
+            project=_project(labels),
             running=running,
             restart=_policy(host["RestartPolicy"]),
             removed_when_stopped=bool(host["AutoRemove"]),
-            ours="io.haop.id" in labels,
+            ours=IDENTITY in labels or GUEST in labels,
             user=config["User"],
             environment=environment,
             password=self._password(found["Id"], environment) if running else "",
+            variables=self._variables(found),
             mounts=mounts,
             published=_published(host["PortBindings"] or {}),
+            is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
             limits=_limits(host),
             neighbours=_names(neighbours),
@@ -111,10 +124,7 @@ class Foreign:
             old: its container.
             roles: name, whether to create it as a superuser if missing, SCRAM verifier. Names are quoted here.
         """
-        lines = [
-            "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
-        ]
-        variables = {}
+        lines, variables = [_UNLOGGED], {}
         for number, (name, container, verifier) in enumerate(roles):
             variables[f"HAOP_VERIFIER_{number}"] = verifier
             quoted = name.replace('"', '""')
@@ -123,46 +133,108 @@ class Foreign:
                 lines.append(_CREATE_POSTGRES)
             rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if container else "LOGIN"
             lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
-        # These options override settings of the server, the database or the role that could make the session fail.
-        self._sql(old, "\n".join(lines), {**variables, "PGOPTIONS": session.options(session.superuser(15))})
+        self._sql(old, "\n".join(lines), variables | _OPTIONS)
 
-    def stop(self, old: OldContainer) -> None:
-        """Stop the container cleanly and disable its restarts: haop changes nothing else of it."""
-        with translated(f"stop {old.name}"):
-            self._client.update_container(old.id, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
-            self._client.stop(old.id, timeout=_STOP_SECONDS)
+    def make_roles(self, old: OldContainer, query: str, roles: Mapping[str, tuple[str, str]]) -> None:
+        """Create haop's roles in the running server, so that the endpoint can log in as soon as a node runs.
 
-    def move(self, old: OldContainer, taken: Taken, cluster: str) -> None:
+        Args:
+            old: its container.
+            query: roles.sql.
+            roles: purpose to name and SCRAM verifier.
+        """
+        settings = {"adopted": "on"}
+        for purpose, (name, verifier) in roles.items():
+            settings |= {purpose: name, f"{purpose}_verifier": verifier}
+        lines = ["\\connect postgres", _UNLOGGED]
+        for key in settings:
+            lines += [f"\\getenv value HAOP_{key.upper()}", f"SELECT FROM set_config('haop.{key}', :'value', false);"]
+        variables = {f"HAOP_{key.upper()}": value for key, value in settings.items()}
+        self._sql(old, "\n".join([*lines, query]), variables | _OPTIONS)
+
+    def drop_roles(self, old: OldContainer, own: Sequence[str], superuser: str | None) -> None:
+        """Drop haop's roles, and the superuser that it has made; one that has objects in another database stays."""
+        lines = ["\\connect postgres", "\\set ON_ERROR_STOP off"]
+        for number in range(len(own)):
+            lines += [
+                f"\\getenv role HAOP_ROLE_{number}",
+                'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
+            ]
+        lines += [f'DROP ROLE "{superuser}";'] if superuser else []
+        self._sql(old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own)} | _OPTIONS)
+
+    def checkpoint(self, old: OldContainer) -> None:
+        """Write what has changed, while clients still work: the shutdown then has little left to write."""
+        self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second has what was changed during the first
+
+    def tag(self, old: OldContainer, name: str) -> None:
+        """Give the image that runs another name."""
+        repository, _, tag = name.partition(":")
+        with translated(f"tag the image of {old.name}"):
+            self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
+
+    def stop(self, container: str) -> None:
+        """Stop the container cleanly and disable its restarts, if it still exists: haop changes nothing else of it."""
+        with translated("stop the container"), suppress(NotFound):
+            self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
+            self._client.stop(container, timeout=_STOP_SECONDS)
+
+    def start(self, container: str, restart: str) -> None:
+        """Start it again, with its former restart policy."""
+        name, _, count = restart.partition(":")
+        with translated("start the container"):
+            policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
+            self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
+            self._client.start(container)
+
+    def move(self, container: str, image: str, taken: Taken, cluster: str) -> None:
         """Rename the data directory within its volume to the path that the cluster's nodes use.
 
         Raises:
             HaopError: another container uses the volume, or the server was not shut down cleanly.
         """
-        working = [c for c in users(self._client, taken.volume) if "io.haop.id" not in c["Labels"]]
+        working = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
         if others := [c["Names"][0].lstrip("/") for c in working]:
             raise HaopError(
                 f"container {', '.join(others)} uses {taken.volume}", hint="stop it, then run haop adopt again"
             )
-        variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, "CLUSTER": cluster}
-        with translated(f"move the data in {taken.volume}"), self._helper(old, taken.volume, variables) as helper:
-            self._client.start(helper)
-            code = self._client.wait(helper, timeout=_STOP_SECONDS)["StatusCode"]
-            output = " / ".join(self._client.logs(helper).decode(errors="replace").strip().splitlines()[-3:])
+        code, output = self._in_volume(_MOVE, image, taken, {"CLUSTER": cluster})
         if code:
-            hint = f"docker start {old.name}, then run haop adopt again" if code == 3 else "run haop adopt again"
+            hint = f"docker start {container}, then run haop adopt again" if code == 3 else "run haop adopt again"
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
 
-    @contextmanager
-    def _helper(self, old: OldContainer, volume: str, variables: Mapping[str, str]) -> Iterator[str]:
-        """A temporary container of the same image that mounts only this volume; its removal keeps the volume."""
-        container = self._client.create_container(
-            old.image, ["-c", _MOVE], entrypoint=["sh"], user="root", environment=dict(variables),
-            host_config=self._client.create_host_config(binds=[f"{volume}:/volume"], network_mode="none"),
-        )["Id"]  # fmt: skip
-        try:
-            yield container
-        finally:
-            self._client.remove_container(container, force=True, v=False)
+    def move_back(self, image: str, taken: Taken, slots: Sequence[str]) -> None:
+        """Give the data directory of a primary that was shut down its former place and settings, without these slots.
+
+        Raises:
+            HaopError: it is not such a one.
+        """
+        code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
+        if code:
+            raise HaopError(f"cannot give back {taken.volume}: {output}")
+
+    def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
+        """Run a script in a temporary container that mounts only this volume; its exit code and last lines."""
+        variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
+        with translated(f"move the data in {taken.volume}"):
+            helper = self._client.create_container(
+                image, ["-c", script], entrypoint=["sh"], user="root", environment=variables,
+                host_config=self._client.create_host_config(binds=[f"{taken.volume}:/volume"], network_mode="none"),
+            )["Id"]  # fmt: skip
+            try:
+                self._client.start(helper)
+                code = self._client.wait(helper, timeout=_STOP_SECONDS)["StatusCode"]
+                return code, " / ".join(self._client.logs(helper).decode(errors="replace").strip().splitlines()[-3:])
+            finally:
+                self._client.remove_container(helper, force=True, v=False)  # the volume may be an anonymous one
+
+    def _variables(self, found: Mapping[str, Any]) -> tuple[str, ...]:
+        configs = [found["Config"]]
+        if stack := (found["Config"]["Labels"] or {}).get(_STACK):
+            with translated(f"inspect the containers of {stack}"), suppress(NotFound):
+                listed = self._client.containers(filters={"label": f"{_STACK}={stack}"})
+                configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
+        return tuple(dict.fromkeys(entry.partition("=")[2] for config in configs for entry in config["Env"] or ()))
 
     def _sql(self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None) -> str:
         environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
@@ -192,7 +264,7 @@ class Foreign:
         digests = image["RepoDigests"] or []
         if exact := next((d for d in digests if d.partition("@")[0] == repository), digests[0] if digests else None):
             return str(exact)
-        if name in (image["RepoTags"] or []):
+        if not {name, f"{name}:latest"}.isdisjoint(image["RepoTags"] or []):
             return name
         hint = f"give the running image a tag: docker tag {identity[7:19]} NAME; then run the service with that tag"
         raise Refused(f"{name} is now another image than the one that runs, which is in no registry", hint=hint)
@@ -220,6 +292,18 @@ def foreign() -> Iterator[Foreign]:
 
 def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
     return tuple(sorted(each["Names"][0].lstrip("/") for each in containers))
+
+
+def _project(labels: Mapping[str, str]) -> ComposeProject | None:
+    if not all(labels.get(key) for key in (_STACK, _FOLDER, _FILES)):
+        return None
+    files, env_files = (tuple(filter(None, labels.get(key, "").split(","))) for key in (_FILES, _ENV_FILES))
+    return ComposeProject(name=labels[_STACK], folder=labels[_FOLDER], files=files, env_files=env_files)
+
+
+def _is_public(host: Mapping[str, Any]) -> bool:
+    addresses = (each["HostIp"] for bindings in (host["PortBindings"] or {}).values() for each in bindings or ())
+    return any(not address.startswith(("127.", "::1")) for address in addresses)
 
 
 def _policy(policy: Mapping[str, Any]) -> str:

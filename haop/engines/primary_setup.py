@@ -17,7 +17,7 @@ def make_roles(nodes: Nodes, link: BoundedConnection) -> None:
         "replication": (own.replication_user, own.replication_password),
         "rewind": (own.rewind_user, own.rewind_password),
         "monitor": (own.monitor_user, own.monitor_password),
-    })  # fmt: skip
+    }, adopted=bool(spec.adopted))  # fmt: skip
     if freed := access.free(link, own.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 

@@ -1,6 +1,5 @@
 """What `haop adopt` reads from a database, and the plan it makes. Pure."""
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
@@ -20,6 +19,16 @@ class Mount:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ComposeProject:
+    """The application's Compose project, as its container was started."""
+
+    name: str
+    folder: str
+    files: Sequence[str]
+    env_files: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class OldContainer:
     """The container that runs the existing database."""
 
@@ -28,6 +37,7 @@ class OldContainer:
     image: str  # by digest, if it came from a registry
     service: str | None  # the Compose service
     stack: str | None  # the Compose project
+    project: ComposeProject | None = None
     running: bool
     restart: str
     removed_when_stopped: bool
@@ -35,8 +45,10 @@ class OldContainer:
     user: str
     environment: Mapping[str, str] = field(repr=False)
     password: str = field(repr=False, default="")  # with which the database was initialised
+    variables: tuple[str, ...] = field(repr=False, default=())  # values in the containers of its Compose project
     mounts: tuple[Mount, ...] = ()
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
+    is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
     limits: str = ""
     neighbours: tuple[str, ...] = ()  # running containers on its networks
@@ -87,6 +99,9 @@ class OldServer:
     settings: Mapping[str, str]
     rules: tuple[str, ...]
     lax: bool  # pg_hba.conf lets clients of other machines in without a password, or with MD5
+    hba_file: str = ""
+    trusting: tuple[tuple[int, str], ...] = ()  # its lines that ask other machines for no password: number, text
+    sources: tuple[str, ...] = ()  # the addresses that its lines for other machines admit
     links: tuple[str, ...] = ()  # symbolic links in the data directory
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
@@ -96,7 +111,8 @@ class OldServer:
         parts = {
             "databases": tuple(OldDatabase(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
-        } | {name: tuple(row[name]) for name in ("tablespaces", "slots", "rules")}
+            "trusting": tuple(map(tuple, row["trusting"])),
+        } | {name: tuple(row[name]) for name in ("tablespaces", "slots", "rules", "sources")}
         return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
 
     def role(self, name: str) -> OldRole | None:
@@ -158,6 +174,17 @@ class Account:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Override:
+    """The lines that make the endpoint a service of the application's Compose project, and their file."""
+
+    project: ComposeProject  # with that file among its own
+    service: str
+    file: str
+    is_new: bool  # else the lines are appended to a file of the user
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Adoption:
     """The plan of an adoption."""
 
@@ -167,10 +194,13 @@ class Adoption:
     environment: Mapping[str, str] = field(repr=False)  # values for .env that are not random
     accounts: tuple[Account, ...]
     remarks: tuple[Remark, ...]
+    override: Override | None = None  # of an adoption in place
 
     @property
     def undo(self) -> tuple[str, ...]:
         """Commands that start the old container again, while the adopted node is the primary."""
+        if self.override:
+            return ("haop adopt --undo",)
         old, after, before = self.container, self.taken.after, self.taken.before
         conf = f"{after}.adopted.conf"
         back = f"cp {conf} {after}/postgresql.auto.conf && rm -f {conf} {after}.lock && "
@@ -187,4 +217,3 @@ class Adoption:
 
 
 NOTE = "MOVED-BY-HAOP.txt"
-SQL_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")

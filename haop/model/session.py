@@ -39,13 +39,14 @@ def superuser(major: int) -> Mapping[str, str]:
     return {**own(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
 
 
-def interactive(user: str, *, public: bool) -> Mapping[str, str]:
+def interactive(*, superuser: bool, public: bool) -> Mapping[str, str]:
     """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
 
-    pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table.
+    pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
+    whose own role is a superuser is not another role.
     """
     search_path = "public" if public else ""
-    return {"search_path": search_path, "role": "none", "local_preload_libraries": ""} if user == SUPERUSER else {}
+    return {"search_path": search_path, "role": "none", "local_preload_libraries": ""} if superuser else {}
 
 
 def options(settings: Mapping[str, str]) -> str:

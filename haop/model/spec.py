@@ -31,7 +31,9 @@ ENVIRONMENTS = ("test", "production")
 
 _WORD = re.compile(r"[a-z]+")
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
-_SQL_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
+# Of the database and its owner. They stand between quotes in scripts and SQL, and as they are in URLs.
+SQL_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
+_SQL_NAME_RULE = "letters a-z and A-Z, digits, _, - and dots, at most 63"
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*|/[^\n:]+")
 
 
@@ -192,8 +194,8 @@ class ClusterSpec:
             engine=engine,
             durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
-            database=database.name("name", _SQL_NAME, "a-z, 0-9 and _, starting with a letter, at most 63"),
-            owner=database.name("owner", _SQL_NAME, "a-z, 0-9 and _, starting with a letter, at most 63"),
+            database=database.name("name", SQL_NAME, _SQL_NAME_RULE),
+            owner=database.name("owner", SQL_NAME, _SQL_NAME_RULE),
             require_tls=database.flag("require_tls", default=runtime == "hosts"),
             nodes=_nodes(top, places),
             places=places,

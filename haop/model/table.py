@@ -107,7 +107,7 @@ class Table:
         value = self._take(name, None, "a name")
         if not isinstance(value, str) or not shape.fullmatch(value):
             raise SpecError(self.key(name), f"expected a name ({expected}), not {value!r}")
-        taken = {"owner": {"postgres", "public", "none"}, "name": {"postgres", "template0", "template1"}}
+        taken = {"owner": {"public", "none"}, "name": {"template0", "template1"}}
         if self.path == "database" and (value in taken[name] or (name == "owner" and value.startswith("pg_"))):
             raise SpecError(self.key(name), f"'{value}' is reserved by PostgreSQL; choose another name")
         return value

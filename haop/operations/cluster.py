@@ -38,12 +38,18 @@ class Cluster:
             BadConfiguration: `.env` is missing or invalid.
         """
         secrets = secrets or project.secrets(exposed=exposed)
-        users = [secrets.replication_user, secrets.rewind_user, secrets.monitor_user, project.spec.owner, "postgres"]
+        users = [secrets.replication_user, secrets.rewind_user, secrets.monitor_user, *{project.spec.owner, "postgres"}]
         if duplicates := sorted({user for user in users if users.count(user) > 1}):
             raise BadConfiguration(
                 f"two roles are named '{duplicates[0]}': owner in {CONFIG}, the *_USER keys in {ENV} and 'postgres' "
                 "must all differ",
                 hint="rename one of them",
+            )
+        if project.spec.owner == "postgres" and secrets.database_password != secrets.postgres_password:
+            raise BadConfiguration(
+                f"{project.root / ENV}: DATABASE_PASSWORD differs from POSTGRES_PASSWORD, but the owner in {CONFIG} is "
+                "postgres",
+                hint="give both the same value",
             )
         if project.spec.engine not in ENGINES:
             known = " or ".join(ENGINES)

@@ -63,6 +63,7 @@ def initialise(folder: Path, wishes: Wishes) -> Initialised:
         raise Refused(f"cannot read {folder}: {error.strerror}", hint="choose another folder") from error
     if present:
         return Initialised(load(folder), made=False)
+    _check_database(wishes.database)
     if wishes.bindir and wishes.runtime == "compose":
         raise Refused("--pg-bindir works only with --runtime local", hint="omit --pg-bindir, or use --runtime local")
     if (wishes.engine == "patroni") != (wishes.runtime == "hosts") and wishes.runtime:
@@ -77,6 +78,16 @@ def initialise(folder: Path, wishes: Wishes) -> Initialised:
     project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
     render.refresh(Cluster.of(project))
     return Initialised(project, made=True, why=chosen.why if chosen else None)
+
+
+def _check_database(name: str) -> None:
+    """`haop.toml` takes more, for adopted databases; a new one gets a name that needs no quotes, and no superuser."""
+    hint = "choose another name: --database"
+    if not re.fullmatch(r"[a-z_][a-z0-9_]{0,62}", name):
+        rule = "a-z, 0-9 and _, starting with a letter, at most 63"
+        raise Refused(f"database.name: expected a name ({rule}), not {name!r}", hint=hint)
+    if name == "postgres":
+        raise Refused("database.name: 'postgres' is reserved by PostgreSQL", hint=hint)
 
 
 def write_project(folder: Path, files: dict[str, str]) -> Project:

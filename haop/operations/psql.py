@@ -78,25 +78,27 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
         Refused: there is no psql.
         CommandFailed: it could not be started.
     """
-    runtime, user = cluster.runtime, session.SUPERUSER if superuser else cluster.project.spec.owner
+    runtime = cluster.runtime
     if program := runtime.psql() if isinstance(runtime, Equipped) else shutil.which("psql"):
         with _passfile(cluster, superuser=superuser) as path:
-            environment = {**os.environ, **_connection(cluster, node, user), "PGPASSFILE": path}
+            environment = {**os.environ, **_connection(cluster, node, superuser=superuser), "PGPASSFILE": path}
             return hand_over((str(program), *arguments), environment=environment)
     if isinstance(runtime, Enterable):
         terminal = sys.stdin.isatty() and sys.stdout.isatty()
-        return hand_over(runtime.psql_within(node, user, arguments, terminal=terminal), environment=os.environ)
+        argv = runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal)
+        return hand_over(argv, environment=os.environ)
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 
 
-def _connection(cluster: Cluster, node: str, user: str) -> dict[str, str]:
+def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, str]:
     """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
     public = cluster.project.spec.compatibility.psql_superuser
+    user = session.SUPERUSER if superuser else cluster.project.spec.owner
     return {
         "PGHOST": endpoint.host, "PGPORT": str(endpoint.port), "PGUSER": user,
         "PGDATABASE": cluster.project.spec.database, "PGAPPNAME": "haop psql", "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": session.options(session.interactive(user, public=public)),
+        "PGOPTIONS": session.options(session.interactive(superuser=superuser, public=public)),
         **(proof.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **proof.variables(None)}),
     }  # fmt: skip
 

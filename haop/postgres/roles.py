@@ -11,15 +11,17 @@ from haop.postgres.queries import query
 READER = "haop_reader"  # can read all tables; not a superuser
 
 
-def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, str]]) -> None:
+def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, str]], *, adopted: bool = False) -> None:
     """Create the missing roles.
 
     Args:
         connection: of a superuser, on the primary.
         roles: purpose ("owner", "replication", "rewind", "monitor") to name and password. The password becomes a
             SCRAM verifier here, on the client: the server never sees the text, so no log can hold it.
+        adopted: whether the server has had applications before haop: they keep their right to connect.
     """
     _disable_logging(connection)
+    connection.execute("SELECT set_config('haop.adopted', %s, false)", ["on" if adopted else "off"])
     for purpose, (name, password) in roles.items():
         for setting, value in ((purpose, name), (f"{purpose}_verifier", scram.verifier(password))):
             connection.execute("SELECT set_config('haop.' || %s, %s, false)", [setting, value])
@@ -65,7 +67,7 @@ def ensure_database(connection: BoundedConnection, name: str, owner: str, monito
     """Create the application's database if it is missing; only its owner and the monitoring role may connect.
 
     A new owner becomes a member of the former owner's role, so it can use the existing objects. The former owner keeps
-    its objects, but may no longer connect.
+    its objects, but may no longer connect. A superuser needs none of that, so the database keeps its owner.
 
     Returns:
         What was changed, as a text; None if nothing was.
@@ -76,7 +78,8 @@ def ensure_database(connection: BoundedConnection, name: str, owner: str, monito
     ).fetchone()
     if row:
         former, superuser = row
-        if former == owner:
+        is_superuser = connection.execute("SELECT FROM pg_roles WHERE rolname = %s AND rolsuper", [owner]).rowcount
+        if former == owner or is_superuser:
             return None
         if not superuser:
             before, after = sql.Identifier(former), sql.Identifier(owner)

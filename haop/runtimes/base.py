@@ -189,7 +189,7 @@ class Addressable(Protocol):
 class Enterable(Protocol):
     """A runtime in which psql can run beside a node's server."""
 
-    def psql_within(self, name: str, user: str, arguments: Sequence[str], *, terminal: bool) -> tuple[str, ...]:
+    def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
         """The command that runs psql beside a node's server, as the superuser or the owner; without any secret.
 
         Raises:

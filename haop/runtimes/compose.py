@@ -255,14 +255,14 @@ class ComposeRuntime:
         found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]
         return [ending for name, container in found if container and (ending := container_logs.ending(name, container))]
 
-    def psql_within(self, name: str, user: str, arguments: Sequence[str], *, terminal: bool) -> tuple[str, ...]:
+    def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
         """Through `docker exec`; the script uses the passwords in the container."""
         from haop.runtimes import container_psql  # noqa: PLC0415 - see above
 
         if self.state(name).state is not State.RUNNING:
             raise HaopError(f"{name} is not running", hint="haop status")
         return container_psql.argv(
-            self.stack.containers.id(name), _SECRETS, self._spec, user, arguments, terminal=terminal
+            self.stack.containers.id(name), _SECRETS, self._spec, arguments, superuser=superuser, terminal=terminal
         )
 
     def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:

@@ -24,19 +24,20 @@ psql "$@"
 
 
 def argv(
-    container: str, secrets: str, spec: ClusterSpec, user: str, arguments: Sequence[str], *, terminal: bool
+    container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
-    """The command that runs psql as that user. It connects to 127.0.0.1, which the server's certificate includes."""
+    """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate has."""
+    settings = session.interactive(superuser=superuser, public=spec.compatibility.psql_superuser)
     environment = {
         "HAOP_SECRETS": secrets,
         "HAOP_OWNER": spec.owner,
         "PGHOST": "127.0.0.1",
         "PGPORT": "5432",
-        "PGUSER": user,
+        "PGUSER": session.SUPERUSER if superuser else spec.owner,
         "PGDATABASE": spec.database,
         **proof.variables(f"{secrets}/ca.crt"),
         "PGAPPNAME": "haop psql",
-        "PGOPTIONS": session.options(session.interactive(user, public=spec.compatibility.psql_superuser)),
+        "PGOPTIONS": session.options(settings),
     }
     options = [option for name, value in environment.items() for option in ("--env", f"{name}={value}")]
     keyboard = ("--interactive", "--tty", "--env", "TERM") if terminal else ("--interactive",)

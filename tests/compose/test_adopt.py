@@ -209,7 +209,7 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
 
 
 def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> None:
-    """A bind mount, no POSTGRES_USER: the application goes on as the superuser, haop gets a role beside it."""
+    """A bind mount, no POSTGRES_USER: the application goes on as the superuser, and so does haop psql."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)
     project, data = folder / "ha", folder / "data"
     data.mkdir()
@@ -220,7 +220,7 @@ def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> Non
         rows = as_application(port, "postgres")
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
         assert done.code == 0, done.err
-        assert "new-owner" in done.out
+        assert haop("-C", "ha", "psql", "-c", "SELECT FROM orders").code == 0
         replicated(project, rows)
         assert as_application(port, "postgres") == rows
         # What would be kept is a standby's: its only primary is not deleted beside it.
@@ -241,7 +241,7 @@ def test_what_cannot_be_adopted_is_refused_with_every_reason(haop: Haop, folder:
     assert "there is no container 'nobody'" in haop("adopt", "nobody").err
     with old(name, 15, *arguments, command=("-c", "wal_level=logical")):
         psql(name, "SELECT pg_create_logical_replication_slot('events', 'pgoutput')")
-        psql(name, f"SET password_encryption = 'md5'; CREATE ROLE legacy LOGIN PASSWORD '{PASSWORD}'")
+        psql(name, "SET password_encryption = 'md5'; CREATE ROLE legacy LOGIN PASSWORD 'unknown'")
         psql(name, "SET allow_in_place_tablespaces = on", "CREATE TABLESPACE elsewhere LOCATION ''")
         psql(name, "CREATE DATABASE one")
         before, there = state(name), sorted(folder.iterdir())

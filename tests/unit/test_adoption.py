@@ -1,12 +1,15 @@
 """What `haop adopt` decides of what it finds."""
 
 from dataclasses import replace
+from io import StringIO
 from typing import Any
 
 import pytest
+from dotenv import dotenv_values
 
-from haop.adoption.problems import application, of_container, of_server
-from haop.adoption.rules import Wanted, carried, decide
+from haop.adoption import passwords
+from haop.adoption.problems import application, in_place, of_container, of_server
+from haop.adoption.rules import Wanted, carried, decide, replaced
 from haop.model.adoption import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
 from haop.postgres.scram import matches, verifier
 
@@ -85,9 +88,9 @@ def test_the_applications_database_is_told_or_asked_for() -> None:
     assert application(OLD, several, None) == SERVER.databases[1]
     assert application(nobody, SERVER, None) == SERVER.databases[1]
     assert application(nobody, several, "reports") == several.databases[2]
+    assert application(nobody, only, None) == SERVER.databases[0]
     for server, wished, told in (
         (several, None, "several"),
-        (only, None, "only database"),
         (several, "x", "no database x"),
     ):
         found = application(nobody, server, wished)
@@ -116,7 +119,30 @@ def test_settings_are_carried_over_unless_haop_decides_them() -> None:
             {"password-kept", "postgres-made", "superuser-owner"},
         ),
         ("shop", "shop", False, set(), ["postgres", "shop"], {"new-password", "postgres-made", "superuser-owner"}),
-        ("postgres", "postgres", True, {"POSTGRES_PASSWORD"}, [], {"password-kept", "new-owner"}),
+        (
+            "postgres",
+            "postgres",
+            True,
+            {"POSTGRES_PASSWORD", "DATABASE_PASSWORD"},
+            [],
+            {"password-kept", "superuser-owner"},
+        ),
+        (
+            "gitea",
+            "postgres",
+            True,
+            {"POSTGRES_PASSWORD", "DATABASE_PASSWORD"},
+            [],
+            {"password-kept", "superuser-owner", "other-owner"},
+        ),
+        (
+            "Shop-1",
+            "Shop-1",
+            True,
+            {"DATABASE_PASSWORD"},
+            ["postgres"],
+            {"password-kept", "postgres-made", "superuser-owner"},
+        ),
     ],
 )
 def test_who_gets_which_password(
@@ -127,23 +153,66 @@ def test_who_gets_which_password(
     server = replace(
         SERVER, databases=(SERVER.databases[0], database), roles=(OldRole(login, True, True, verifier("secret")),)
     )
-    found = decide(old, server, Wanted(name="ha", ports=(5432, 5433)), database, known=known)
+    found = decide(old, server, Wanted(name="ha", ports=(5432, 5433)), database, {login: "secret"} if known else {})
     assert set(found.environment) == environment
     assert [account.name for account in found.accounts] == accounts
     assert {remark.code for remark in found.remarks} == codes | {"port", "old-stack", "checksums-off"}
     assert "secret" not in repr(found)
 
 
+@pytest.mark.parametrize(
+    ("container", "server", "unknown", "code"),
+    [
+        ({}, {"trusting": ((128, "host all all all trust"),)}, ["shop"], "trust"),
+        ({}, {}, ["shop"], "unknown-password"),
+        ({"mounts": (Mount("a" * 64, SERVER.data, anonymous=True),)}, {}, [], "unnamed-volume"),
+        ({"host_network": True}, {}, [], "host-network"),
+    ],
+)
+def test_what_would_break_an_unchanged_application(container, server, unknown, code):
+    assert in_place(OLD, SERVER, []) == []
+    assert [each.code for each in in_place(replace(OLD, **container), replace(SERVER, **server), unknown)] == [code]
+
+
+@pytest.mark.parametrize(
+    ("public", "sources", "allow"),
+    [
+        (False, ("all",), ()),
+        (True, ("all", "127.0.0.1/255.255.255.255", "::1/ffff::"), ("0.0.0.0/0",)),
+        (True, ("10.1.0.0/255.255.0.0", "samenet"), ("10.1.0.0/16",)),
+    ],
+)
+def test_the_endpoint_admits_no_machine_that_was_not_admitted(public, sources, allow):
+    wanted = Wanted(name="ha", ports=(1, 2), in_place=True)
+    found = decide(replace(OLD, is_public=public), replace(SERVER, sources=sources), wanted, SERVER.databases[1], {})
+    assert (found.spec.endpoint.port, found.spec.endpoint.allow) == (5432, allow)
+
+
+@pytest.mark.parametrize("variable", ["a@b c", "postgres://app:a%40b%20c@db/shop"])
+def test_a_password_is_found_in_the_variables_of_the_project(variable):
+    server = replace(
+        SERVER, roles=(OldRole("app", True, False, verifier("a@b c")),), databases=(OldDatabase("shop", "app", True),)
+    )
+    assert passwords.known(OLD, server, ()) == {}
+    assert passwords.known(replace(OLD, variables=("other", variable)), server, ()) == {"app": "a@b c"}
+
+
+@pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])
+def test_env_gives_a_password_back_as_it_was(password):
+    text = replaced("A=1\nB=2\nC='3'\n", {"B": password})
+    assert dotenv_values(stream=StringIO(text), interpolate=False) == {"A": "1", "B": password, "C": "3"}
+
+
 def test_who_dumps_it_is_named() -> None:
     old = replace(OLD, neighbours=("web", "cron"), dumpers=("cron",))
-    found = decide(old, SERVER, Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], known=True)
+    found = decide(old, SERVER, Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
     (remark,) = [remark for remark in found.remarks if remark.code == "dumps"]
     assert remark.message.startswith("cron seems to back it up")
 
 
 def test_haops_roles_have_names_that_nobody_has() -> None:
     roles = tuple(OldRole(name, True, False, None) for name in ("shop", "monitor", "replicator", "haop_replicator"))
-    found = decide(OLD, replace(SERVER, roles=roles), Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], known=False)
+    found = decide(OLD, replace(SERVER, roles=roles), Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {})
     assert found.environment == {"MONITOR_USER": "haop_monitor", "REPLICATION_USER": "haop2_replicator"}
 
 

@@ -124,7 +124,7 @@ def test_a_small_file_takes_the_defaults() -> None:
         ("5433", "5432", "nodes\\[1\\].port: 5432 is already the port of node 'db1'"),
         ("5433", "70000", "nodes\\[1\\].port: expected a whole number from 1 to 65535"),
         ("5433", "true", "nodes\\[1\\].port: expected a whole number"),
-        ('owner = "shop"', 'owner = "postgres"', "database.owner: 'postgres' is reserved by PostgreSQL"),
+        ('owner = "shop"', 'owner = "public"', "database.owner: 'public' is reserved by PostgreSQL"),
         (
             "[database]",
             '[objectives]\nwrite_recovery = "soon"\n[database]',

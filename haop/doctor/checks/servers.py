@@ -119,7 +119,7 @@ def database_missing(facts: Facts) -> Results:
     name, owner = facts.spec.database, facts.spec.owner
     if name not in primary.databases:
         yield error(f"there is no database {name}", hint="create it: haop up")
-    elif primary.databases[name] != owner:
+    elif primary.databases[name] != owner and "superuser" not in primary.powers.get(owner, ""):
         hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct database.owner in haop.toml"
         yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
 

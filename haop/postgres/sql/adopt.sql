@@ -38,6 +38,15 @@ SELECT json_build_object(
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'
             AND NOT (type = 'host' AND database = '{all}' AND user_name = '{all}' AND address = 'all'
                 AND auth_method = 'scram-sha-256')),
+    'hba_file', current_setting('hba_file'),
+    'trusting', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
+            type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method))
+            ORDER BY line_number), '[]')
+        FROM pg_hba_file_rules
+        WHERE auth_method = 'trust' AND type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
+    'sources', (SELECT coalesce(json_agg(DISTINCT concat_ws('/', address, netmask)), '[]')
+        FROM pg_hba_file_rules
+        WHERE auth_method <> 'reject' AND type <> 'local'),
     'lax', (SELECT coalesce(bool_or(auth_method IN ('trust', 'password', 'md5')), false)
         FROM pg_hba_file_rules
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'))

@@ -38,8 +38,10 @@ BEGIN
         current_setting('haop.rewind'));
     EXECUTE format('GRANT pg_checkpoint TO %I', current_setting('haop.rewind'));
     EXECUTE format('GRANT pg_monitor TO %I', current_setting('haop.monitor'));
-    -- The replication role can only replicate: it cannot connect to a database.
-    REVOKE CONNECT ON DATABASE postgres, template1 FROM PUBLIC;
+    -- The replication role can only replicate: it cannot connect to a database. An adopted application may have to.
+    IF current_setting('haop.adopted', true) IS DISTINCT FROM 'on' THEN
+        REVOKE CONNECT ON DATABASE postgres, template1 FROM PUBLIC;
+    END IF;
     EXECUTE format('GRANT CONNECT ON DATABASE postgres TO %I, %I',
         current_setting('haop.rewind'), current_setting('haop.monitor'));
 END

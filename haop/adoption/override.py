@@ -1,0 +1,126 @@
+"""The lines that make the endpoint a service of the application's Compose project.
+
+They go into a new override file. If Compose would not read a new one, they are appended to the last of the user's
+files as a YAML document of their own, which Compose merges like another file: no line of the user changes.
+"""
+
+import os
+import re
+import shutil
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop import rendering, state_file
+from haop.docker import application
+from haop.errors import HaopError
+from haop.model.adoption import OldContainer, OldServer, Override, Taken
+
+_BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
+_LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
+_DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_INNER_PORT = 5432
+
+
+def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder: Path, cluster: str) -> Override:
+    """The lines and their file.
+
+    Args:
+        old: the container of a Compose service.
+        server: its server.
+        config: what the project's files say about that service.
+        folder: of the new haop project.
+        cluster: its name.
+    """
+    taken, project = Taken.of(old.mounts, server.data, server.major), old.project
+    assert taken
+    assert project
+    assert old.service
+    new = _new_file(Path(project.folder), [Path(file) for file in project.files])
+    variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
+    if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
+        variables["PGUSER"] = "postgres"
+    text = rendering.override({
+        "begin": _BEGIN, "end": _END, "is_new": bool(new), "service": old.service, "cluster": cluster,
+        "folder": os.path.relpath(folder, Path(project.folder).resolve()), "mount": taken.mount, "variables": variables,
+        "on_default": config.get("networks") == {"default": None},  # implicitly, which another network would end
+    })  # fmt: skip
+    return Override(
+        project=replace(project, files=(*project.files, str(new))) if new else project, service=old.service,
+        file=str(new or project.files[-1]), is_new=bool(new), text=text,
+    )  # fmt: skip
+
+
+def _new_file(folder: Path, files: list[Path]) -> Path | None:
+    """The override file that a plain `docker compose` would begin to read; None if there is none."""
+    default = next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
+    overrides = [(folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES]
+    env = folder / ".env"
+    names_files = "COMPOSE_FILE" in os.environ or (env.is_file() and b"COMPOSE_FILE" in env.read_bytes())
+    if not default or files != [default] or names_files or any(map(os.path.lexists, overrides)):
+        return None
+    return default.with_suffix(f".override{default.suffix}")
+
+
+def copy_of(override: Override) -> Path:
+    """Where a file of the user is kept as it was."""
+    return Path(f"{override.file}.before-haop")
+
+
+def write(override: Override, volume: str) -> None:
+    """Add the lines, and verify what Compose makes of them. Safe to call twice.
+
+    Raises:
+        HaopError: the service would not be the endpoint, or would mount the volume; the file is as it was.
+    """
+    file = Path(override.file).resolve()
+    text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+    if override.is_new and text.strip():
+        raise HaopError(f"{file} was created meanwhile", hint="move it away")
+    if not override.is_new and not os.path.lexists(copy_of(override)):
+        shutil.copy2(file, copy_of(override))
+    _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
+    try:
+        _verify(override, volume)
+    except BaseException:
+        remove(override)
+        raise
+
+
+def _verify(override: Override, volume: str) -> None:
+    hint = "update Docker Compose"
+    try:
+        merged = application.service(override.project, override.service)
+    except HaopError as error:
+        raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
+    if "io.haop.guest" not in merged.get("labels", {}):
+        raise HaopError(f"Compose ignores haop's lines in {override.file}", hint=hint)
+    names = (
+        name
+        for mount in merged["volumes"]
+        for name in (mount.get("source"), f"{override.project.name}_{mount.get('source')}")
+    )
+    if volume in names:
+        raise HaopError(
+            f"{override.service} mounts {volume} twice", hint="remove its second mount from your Compose file"
+        )
+
+
+def remove(override: Override) -> None:
+    """Take the lines out again; what the user has added to the file since stays. Safe to call twice."""
+    file, copy = Path(override.file).resolve(), copy_of(override)
+    if not file.exists():
+        return
+    text = _LINES.sub(b"", file.read_bytes())
+    if override.is_new and not text.strip():
+        file.unlink()
+    elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
+        _replace(file, copy.read_bytes())
+        copy.unlink()
+    else:
+        _replace(file, text)
+
+
+def _replace(file: Path, text: bytes) -> None:
+    state_file.replace(file, text, mode=file.stat().st_mode & 0o777 if file.exists() else 0o644)

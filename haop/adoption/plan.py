@@ -1,0 +1,164 @@
+"""The plan of `haop adopt`: reads the container, its server and its Compose project. Changes nothing."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from haop import rendering
+from haop.adoption import override, passwords, problems, record, rules
+from haop.adoption.record import Record
+from haop.docker import application
+from haop.docker.compose import check_version
+from haop.docker.containers import Containers
+from haop.docker.foreign import foreign
+from haop.errors import CommandFailed, Refused
+from haop.model.adoption import Adoption, OldContainer, OldServer, Remark, applicable
+from haop.operations.init_defaults import free_ports
+from haop.operations.initialise import check, name_from
+from haop.postgres.queries import query
+from haop.project import CONFIG
+from haop.runtimes.processes import port_holder
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wishes:
+    """The operator's choices; None: haop chooses."""
+
+    name: str | None = None
+    nodes: int = 2
+    first_port: int | None = None
+    database: str | None = None
+    passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
+
+
+def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple[Path, Adoption | Record]:
+    """The project's folder and the plan for it, or the record of an adoption that has begun there.
+
+    A service of the Compose project in `base` is adopted in place, unless a folder is named.
+
+    Raises:
+        Refused: the container cannot be adopted; with every reason.
+    """
+    if not directory and (begun := _begun_in_place(word, base)):
+        return begun
+    with foreign() as docker:
+        old = docker.find(word, base)
+        is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
+        in_place = is_here and word == old.service and not directory
+        name = wishes.name or (name_from(directory.resolve()) if directory else _name(old))
+        folder = (base / (directory or name)).resolve()
+        if (folder / CONFIG).exists():
+            return folder, _begun(folder, old)
+        _refuse(old, problems.of_container(old))
+        server = docker.ask(old, query("adopt"))
+    check_version()
+    known = passwords.known(old, server, wishes.passwords)
+    reasons = problems.of_server(old, server, wishes.nodes, known)
+    database = problems.application(old, server, wishes.database)
+    if isinstance(database, Remark):
+        reasons.append(database)
+    elif in_place:
+        reasons += problems.in_place(old, server, rules.with_new_password(old, server, database, known))
+    message = f"the cluster cannot have the name of its Compose project, {name}"
+    _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
+    assert not isinstance(database, Remark)
+    config = _config(old) if in_place else {}
+    wanted = rules.Wanted(
+        name=name, ports=_ports(old, server, wishes, in_place=in_place), in_place=in_place,
+        # The next build of the service would take the image's name.
+        image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
+    )  # fmt: skip
+    decided = rules.decide(old, server, wanted, database, known)
+    if in_place:
+        lines = override.plan(old, server, config, folder, name)
+        decided = replace(decided, override=lines, remarks=(*decided.remarks, *_of_folder(base, folder)))
+    _check_project(folder, decided)
+    return folder, decided
+
+
+def files(decided: Adoption) -> dict[str, str]:
+    """Those of the new project."""
+    made = rendering.project(decided.spec)
+    return {**made, ".env": rules.replaced(made[".env"], decided.environment)}
+
+
+def _name(old: OldContainer) -> str:
+    """Never that of its Compose project, however long that is."""
+    return f"{name_from(Path(old.stack or old.name))[:28].rstrip('-')}-ha"
+
+
+def _config(old: OldContainer) -> Mapping[str, Any]:
+    assert old.project
+    assert old.service
+    try:
+        return application.service(old.project, old.service)
+    except CommandFailed as error:
+        hint = "run haop in a shell in which `docker compose config` works"
+        raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
+
+
+def _of_folder(base: Path, folder: Path) -> list[Remark]:
+    return applicable((
+        (base / "Dockerfile").exists(), "build-context",
+        f"{folder.name}/ has passwords and keys, and an image that is built from this folder could copy them",
+        f"add the line {folder.name} to .dockerignore",
+    ))  # fmt: skip
+
+
+def _ports(old: OldContainer, server: OldServer, wishes: Wishes, *, in_place: bool) -> tuple[int, ...]:
+    """The port of each node: first the old published one, unless the endpoint gets that; then free ones."""
+    published = server.port if old.host_network else old.published.get(server.port, ("", 0))[1]
+    inherited = 0 if in_place else published
+    first = wishes.first_port or inherited or free_ports(1, max(published + 1, 5432))
+    holder = old.name if first == published else port_holder(first)
+    if first != inherited and holder:
+        raise Refused(f"port {first} is in use by {holder}", hint="choose another port: --first-port")
+    ports = [first]
+    while len(ports) < wishes.nodes:
+        following = free_ports(1, ports[-1] + 1)
+        ports.append(following if following != published else free_ports(1, published + 1))
+    return tuple(ports)
+
+
+def _check_project(folder: Path, decided: Adoption) -> None:
+    """Refuse a folder that is not empty, and a name that is in use."""
+    spec, made = decided.spec, files(decided)
+    check(made[CONFIG])
+    existing = [name for name in (*made, "stack") if (folder / name).exists() and name != ".gitignore"]
+    if existing and not record.path(folder).exists():
+        hint = "choose another name: --name" if decided.override else "choose a new folder: haop adopt NAME DIR"
+        raise Refused(f"{folder} already has a {existing[0]}", hint=hint)
+    containers = Containers(spec.name, "not made yet")
+    containers.check_all()
+    for name in (*(node.name for node in spec.nodes), "cluster"):
+        containers.volume_exists(name)
+    if containers.have_networks(spec.name):
+        raise Refused(f"there already is a network named {spec.name}", hint="choose another name: --name")
+
+
+def _refuse(old: OldContainer, reasons: list[Remark]) -> None:
+    if reasons:
+        hints = "; ".join(dict.fromkeys(reason.hint for reason in reasons if reason.hint))
+        raise Refused(f"{old.name} cannot be adopted: {'; '.join(r.message for r in reasons)}", hint=hints)
+
+
+def _begun_in_place(service: str, base: Path) -> tuple[Path, Record] | None:
+    """By its record: the old container may be gone."""
+    for config in sorted(base.glob(f"*/{CONFIG}")):
+        if (found := Record.read(config.parent)) and found.override and found.override.service == service:
+            return config.parent.resolve(), found
+    return None
+
+
+def _begun(folder: Path, old: OldContainer) -> Record:
+    """The adoption that was started in this folder.
+
+    Raises:
+        Refused: the folder belongs to another project.
+    """
+    if not (found := Record.read(folder)):
+        raise Refused(f"{folder} is already a project", hint="choose a new folder: haop adopt NAME DIR")
+    if found.id != old.id and not (found.override and found.container == old.name):
+        raise Refused(f"{folder} belongs to the adopted {found.container}, not {old.name}", hint="choose a new folder")
+    return found

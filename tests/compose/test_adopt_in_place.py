@@ -1,0 +1,190 @@
+"""`haop adopt db` in the folder of a stack: the application's files stay, and so does all that it did with them."""
+
+import json
+import os
+import subprocess
+from contextlib import contextmanager, suppress
+
+import psycopg
+
+from haop.docker import application
+from haop.errors import HaopError
+from tests import support
+from tests.compose.stacks import ask, docker, loaded
+from tests.compose.test_adopt import require_image
+
+STACK = """\
+# The comment of a user.
+name: {name}
+services:
+  db:
+    {image}
+    restart: always
+    command: postgres -c work_mem=8MB -c fsync=off
+    environment: {{POSTGRES_INITDB_ARGS: --no-sync, {variables}}}
+    volumes: ["data:{mount}"]
+    healthcheck: {{test: "pg_isready -U $$POSTGRES_USER -h localhost", interval: 1s, retries: 120}}
+  app:
+    image: postgres:{major}
+    entrypoint: [sleep, infinity]
+    init: true
+    environment: {{PGHOST: db, {client}}}
+    depends_on: {{db: {{condition: service_healthy}}}}
+volumes:
+  data:
+"""
+
+
+class Stack:
+    """An application's folder."""
+
+    def __init__(self, folder, major, variables, client, image=None):
+        require_image(major)
+        self.folder, self.name = folder, f"stack{major}-{os.getpid()}"
+        self.project, self.file = folder / f"{self.name}-ha", folder / "compose.yaml"
+        mount = "/var/lib/postgresql" if major >= 18 else "/var/lib/postgresql/data"
+        image = image or f"image: postgres:{major}"
+        values = {"major": major, "variables": variables, "client": client, "mount": mount, "image": image}
+        self.file.write_text(STACK.format(name=self.name, **values))
+
+    def attempt(self, *words):
+        return subprocess.run(
+            ("docker", "compose", *words), cwd=self.folder, capture_output=True, text=True, check=False
+        )
+
+    def compose(self, *words):
+        done = self.attempt(*words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
+
+    def sql(self, statement):
+        """As the application."""
+        return self.compose("exec", "-T", "app", "psql", "-XAtq", "-c", statement)
+
+    def adopt(self, haop, *options):
+        return haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(2)), *options)
+
+    @contextmanager
+    def running(self):
+        try:
+            self.compose("up", "--detach", "--wait")
+            self.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
+            yield self
+        finally:
+            self.attempt("down", "--volumes", "--timeout", "1", "--rmi", "local")
+            if (self.project / "haop.toml").exists():
+                with suppress(HaopError):
+                    support.end(loaded(self.project))
+            ask("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
+
+
+def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_back(haop, folder):
+    """The application is `postgres`, in the database `postgres`; nothing is published."""
+    login = "PGUSER: postgres, PGPASSWORD: secret"
+    with Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login).running() as stack:
+        before, app = stack.file.read_text(), stack.compose("ps", "--quiet", "app")
+        shown = haop("adopt", "db", "--dry-run")
+        assert ("+     extends:" in shown.out, sorted(folder.iterdir())) == (True, [stack.file]), shown
+
+        done = stack.adopt(haop)
+        assert done.code == 0, done
+        assert (stack.file.read_text(), stack.compose("ps", "--quiet", "app")) == (before, app)
+        assert stack.sql("SHOW work_mem") == "8MB"
+        assert docker("port", f"{stack.name}-db-1") == ""
+        for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
+            assert (done := haop(*command)).code == 0, done
+        drill = haop("drill", "failover", "--yes", "--json")
+        assert (drill.code, json.loads(drill.out)["settings"]["route"]) == (0, "endpoint"), drill
+        assert stack.sql("INSERT INTO orders VALUES (1001); SHOW cluster_name") == "db2"
+
+        for user in ("root", "postgres"):
+            inside = ("exec", "-T", "--user", user, "db")
+            assert stack.compose(*inside, "psql", "-U", "postgres", "-Atc", "SELECT count(*) FROM orders") == "1001"
+        assert "COPY public.orders" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "postgres")
+        stack.compose("pull", "db")
+
+        # A new version of their file, and all that removes things, while the cluster is down, too.
+        stack.file.write_text(
+            before.replace("work_mem=8MB", "work_mem=9MB").replace("restart: always", "shm_size: 128m")
+        )
+        assert haop("down").code == 0
+        stack.compose("down", "--volumes", "--timeout", "1")
+        absent = haop("up")
+        assert (absent.code, "docker compose up --detach db" in absent.out) == (3, True), absent
+        stack.compose("up", "--detach", "--wait")
+        assert stack.sql("SELECT count(*) FROM orders") == "1001"
+
+        # Without the override no second server starts, and no empty database.
+        assert stack.attempt("--file", "compose.yaml", "up", "--detach", "--wait", "db").returncode
+        stack.compose("up", "--detach", "--wait")
+        assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
+        assert (done := haop("status")).code == 0, done
+
+        undone = haop("adopt", "--undo", "--yes")
+        assert undone.code == 0, undone
+        assert stack.sql("SELECT count(*), current_setting('work_mem') FROM orders") == "1002|9MB"
+        assert stack.sql("SELECT count(*) FROM pg_replication_slots") == "0"
+        assert stack.sql("SELECT string_agg(rolname, ' ') FROM pg_roles WHERE rolname !~ '^pg_'") == "postgres"
+        assert not (folder / "compose.override.yaml").exists()
+        assert docker("volume", "ls", "--quiet", "--filter", f"name={stack.name}-ha") == ""
+        assert haop("adopt", "db", "--dry-run").code == 0
+
+
+def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypatch):
+    """It is also interrupted where the old container is gone, and the endpoint is not there yet."""
+    port = support.free_ports(1)
+    (folder / "Dockerfile").write_text("FROM postgres:18\nRUN touch /built-by-the-user\n")
+    theirs = folder / "compose.override.yaml"
+    theirs.write_text(
+        f"services:\n  db:\n    ports: ['127.0.0.1:{port}:5432'] # mine\n    networks: {{default: {{aliases: [pg]}}}}"
+    )
+    variables = 'POSTGRES_USER: Shop-Owner, POSTGRES_PASSWORD: "it\'s", POSTGRES_DB: my-shop'
+    client = 'PGUSER: Shop-Owner, PGPASSWORD: "it\'s", PGDATABASE: my-shop'
+    with Stack(folder, 18, variables, client, image="build: .").running() as stack:
+        before = theirs.read_bytes()
+        stack.sql('CREATE DATABASE "my-reports"')
+        stack.sql("SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'old:one'")
+        refused = stack.adopt(haop)
+        assert (refused.code, "--passfile" in refused.err, stack.project.exists()) == (2, True, False), refused
+        (folder / "passwords").write_text("*:*:*:legacy:old\\:one\n")
+
+        def interrupted(*_):
+            docker("rm", f"{stack.name}-db-1")
+            raise HaopError("interrupted")
+
+        with monkeypatch.context() as patch:
+            patch.setattr(application, "start", interrupted)
+            failed = stack.adopt(haop, "--passfile", str(folder / "passwords"))
+        assert (failed.code, "resume: haop adopt db" in failed.err) == (1, True), failed
+        assert (done := haop("adopt", "db", "--yes")).code == 0, done
+
+        assert theirs.read_bytes().startswith(before)
+        assert (folder / "compose.override.yaml.before-haop").read_bytes() == before
+        stack.compose("exec", "-T", "db", "test", "-e", "/built-by-the-user")
+        stack.compose("up", "--detach", "--build", "--wait")
+        assert (done := haop("switchover", "--yes")).code == 0, done
+        assert stack.compose("exec", "-T", "app", "psql", "-h", "pg", "-Atc", "SHOW cluster_name") == "db2"
+        for database in ("my-reports", "postgres"):
+            psycopg.connect(host="127.0.0.1", port=port, user="legacy", password="old:one", dbname=database).close()
+        assert "Shop-Owner@" in haop("dsn").out
+        assert haop("psql", "-c", "SELECT FROM orders").code == 0
+        assert (done := haop("check")).code == 0, done
+
+        assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
+        assert (theirs.read_bytes(), (folder / "compose.override.yaml.before-haop").exists()) == (before, False)
+        assert stack.sql("SELECT count(*) FROM orders") == "1000"
+        ask("rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-adopted-{stack.name}-ha").split())
+
+
+def test_trust_is_refused_with_the_lines_to_change(haop, folder):
+    variables = "POSTGRES_USER: postgres, POSTGRES_HOST_AUTH_METHOD: trust"
+    with Stack(folder, 15, variables, "PGUSER: postgres, PGPASSWORD: secret").running() as stack:
+        refused = stack.adopt(haop)
+        assert (refused.code, "(host all all all trust)" in refused.err) == (2, True), refused
+        assert sorted(folder.iterdir()) == [stack.file]
+        edit = " ".join(refused.err.split()).partition("then replace trust: ")[2].partition("; in your")[0]
+        stack.sql("ALTER ROLE postgres PASSWORD 'secret'")
+        subprocess.run(("sh", "-ec", edit), cwd=folder, check=True, stdin=subprocess.DEVNULL)
+        stack.file.write_text(stack.file.read_text().replace("HOST_AUTH_METHOD: trust", "PASSWORD: secret"))
+        stack.compose("up", "--detach", "--wait")
+        assert (done := haop("adopt", "db", "--dry-run")).code == 0, done
