@@ -33,7 +33,7 @@ from haop.runtimes.container_checks import check_settings
 
 def execute(
     folder: Path, decided: Adoption | Record, progress: Progress, given: Sequence[str] = ()
-) -> tuple[Cluster, status.Assessment]:
+) -> status.Assessment:
     """Adopt the database and start the cluster; steps that an interrupted call has completed are skipped.
 
     Args:
@@ -61,7 +61,7 @@ def execute(
             begun = _take_over(cluster, begun, docker, progress)
         assessment = up.up(cluster, progress)
         begun.save(folder, done=True)
-    return cluster, assessment
+    return assessment
 
 
 def _write(folder: Path, decided: Adoption) -> Record:

@@ -71,9 +71,10 @@ def adopt(
     from haop.adoption import adopt as operation
     from haop.adoption import passwords
     from haop.adoption import plan as planning
-    from haop.cli.console import ERR, OUT, print_json
+    from haop.cli.console import ERR, OUT, print_json, warn
     from haop.cli.steps import Steps
     from haop.model.adoption import Adoption
+    from haop.model.finding import Severity
 
     become_owner((folder(ctx) / (directory or "")).resolve())
     given = passwords.read(passfile) if passfile else ()
@@ -86,7 +87,10 @@ def adopt(
     if not (dry_run or finished):
         edit = f", append to {Path(plan.override.file).name}," if plan.override and not plan.override.is_new else ""
         confirm(f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?", assume=yes)
-        operation.execute(where, plan, Steps(), given)
+        assessment = operation.execute(where, plan, Steps(), given)
+        for finding in assessment.findings:
+            if finding.severity is not Severity.INFO:
+                warn(finding.message, finding.hint)
         finished = True
         start = "" if plan.override else f"cd {quote(str(where))} && "
         ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)

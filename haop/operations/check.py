@@ -126,7 +126,8 @@ class _Checking:
 
     def replication_role(self) -> Check:
         role = self.cluster.secrets.replication_user
-        excess = judge_role(role, privileges.role_facts(self.primary.endpoint, self.admin, role))
+        adopted = bool(self.cluster.project.spec.adopted)
+        excess = judge_role(role, privileges.role_facts(self.primary.endpoint, self.admin, role, adopted=adopted))
         return Check(
             check="replication-role", node=self.primary.name,
             outcome=Outcome.DIFFERENT if excess else Outcome.OK,

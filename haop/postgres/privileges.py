@@ -12,16 +12,18 @@ from haop.postgres.connection import Login, connected
 from haop.postgres.queries import query
 
 
-def role_facts(endpoint: Endpoint, admin: Login, role: str) -> RoleFacts | None:
+def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = False) -> RoleFacts | None:
     """A role's attributes, memberships, objects, grants and databases it may connect to; None if it does not exist.
 
-    Objects in a database that refuses connections are listed without their names.
+    Objects in a database that refuses connections are listed without their names. In an `adopted` server, the right of
+    PUBLIC to connect does not count.
 
     Raises:
         ConnectionFailed: the server did not answer.
     """
     with connected(endpoint, admin) as link, link.cursor(row_factory=dict_row) as cursor:
         link.execute("SELECT set_config('haop.role', %s, false)", [role])
+        link.execute("SELECT set_config('haop.adopted', %s, false)", ["on" if adopted else "off"])
         facts = cursor.execute(query("role_facts")).fetchone()
     if facts is None:
         return None

@@ -21,6 +21,8 @@ SELECT
         FROM pg_database
         -- Only databases with explicit privileges: by default everyone may connect, which haop did not decide.
         WHERE datallowconn AND datacl IS NOT NULL AND has_database_privilege(role.oid, oid, 'CONNECT')
+            -- Nor did it decide that in an adopted server, whose applications may rely on it.
+            AND (current_setting('haop.adopted') = 'off' OR role.oid IN (SELECT grantee FROM aclexplode(datacl)))
         ORDER BY 1
     ) AS connects_to,
     ARRAY(
