@@ -1,6 +1,7 @@
 """Check that the application can write, and that haop's roles can connect: a healthy server may refuse both."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 
 from haop.model.endpoint import Endpoint
@@ -8,13 +9,13 @@ from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
-from haop.postgres import access
+from haop.postgres import access, pooling
 from haop.postgres.answers import Unanswered
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.roles import READER
-from haop.sidecars.pooler import Pooler
+from haop.sidecars.pooler import Pooler, poolers
 
-# Findings that mean an outage for the application; and all findings of this module.
+# Findings that mean an outage for the application; and all errors of this module.
 LOCKED_OUT = frozenset({"application-refused", "application-read-only"})
 CODES = LOCKED_OUT | {"role-hindered", "pooler-refused"}
 
@@ -23,7 +24,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """From connections to the primary, also with the application's role. None is a reason for a failover."""
     if primary := status.primary:
         yield from _application(cluster, primary.name)
-        yield from through_pooler(cluster)
+        yield from through_pooler(cluster, primary.name)
         yield from _roles(cluster, primary.name)
 
 
@@ -55,9 +56,20 @@ def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def through_pooler(cluster: Cluster) -> Iterator[Finding]:
+def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
     """PgBouncer may run and be paused, refuse the application, or have lost the primary."""
-    if not isinstance(pooler := cluster.project.spec.sidecars.get(Pooler.name), Pooler):
+    spec = cluster.project.spec
+    if not poolers(spec.sidecars):
+        return
+    with suppress(Unanswered):  # a finding of its own
+        if pooling.is_superuser(cluster.runtime.endpoint(primary), cluster.accounts.admin, spec.owner):
+            yield Finding(
+                code="pooler-superuser", severity=Severity.INFO,
+                message=f"{spec.owner} cannot use the pooler: it is a superuser",
+                hint="connect to the endpoint (haop dsn --route endpoint) or to the nodes (haop dsn)",
+            )  # fmt: skip
+            return
+    if not isinstance(pooler := spec.sidecars.get(Pooler.name), Pooler):
         return  # over several hosts each listens on its own loopback interface
     if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
         return  # a finding of its own

@@ -49,8 +49,7 @@ class Pooled:
         Raises:
             HaopError: one does not end; clients go on.
         """
-        spec = self.cluster.project.spec
-        pooler = poolers(spec.sidecars)[self.service.name]
+        pooler = poolers(self.cluster.project.spec.sidecars)[self.service.name]
         seconds = pooler.pause_timeout_seconds
         try:
             blocked = self.runtime.run_script(self.service, "hold", str(seconds), str(pooler.longest_wait_seconds))
@@ -60,7 +59,7 @@ class Pooled:
         if not blocked.strip():
             return
         primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
-        open_ones = pooling.blocking(primary.endpoint, admin, spec.database, seconds, end=force) if primary else ()
+        open_ones = pooling.blocking(primary.endpoint, admin, seconds, end=force) if primary else ()
         if not force:
             what = "; ".join(open_ones) or "it has ended by now"
             message = f"the pooler waits for a transaction, which haop switchover --force would end: {what}"
@@ -128,8 +127,8 @@ def prepare(cluster: Cluster) -> None:
         pooling.prepare(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
         with suppress(DeadlineExceeded):  # then `haop status` says why
             wait_until(
-                lambda: not any(access.through_pooler(cluster)), deadline=_READY_SECONDS, pause=0.1,
-                waiting_for="the pooler",
+                lambda: all(found.severity is Severity.INFO for found in access.through_pooler(cluster, primary.name)),
+                deadline=_READY_SECONDS, pause=0.1, waiting_for="the pooler",
             )  # fmt: skip
 
 

@@ -25,7 +25,17 @@ def prepare(primary: Endpoint, admin: Login, database: str, password: str) -> No
         roles.ensure_passwords(link, {POOLER: password})
 
 
-def blocking(primary: Endpoint, admin: Login, database: str, seconds: float, *, end: bool = False) -> tuple[str, ...]:
+def is_superuser(primary: Endpoint, admin: Login, role: str) -> bool:
+    """Whether the role is one, so that PgBouncer refuses it.
+
+    Raises:
+        Unanswered: the server does not answer.
+    """
+    with connected(primary, admin) as link:
+        return link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s AND rolsuper", [role]).fetchone() is not None
+
+
+def blocking(primary: Endpoint, admin: Login, seconds: float, *, end: bool = False) -> tuple[str, ...]:
     """A sentence for each transaction of an ordinary role that has been open for so long, the oldest first.
 
     With `end`, their sessions are ended.
@@ -33,9 +43,9 @@ def blocking(primary: Endpoint, admin: Login, database: str, seconds: float, *, 
     with connected(primary, admin) as link:
         rows = link.execute(
             "SELECT pid, usename, extract(epoch FROM now() - xact_start)::int, state, query FROM pg_stat_activity"
-            " WHERE backend_type = 'client backend' AND now() - xact_start > %s * interval '1 s' AND datname = %s"
+            " WHERE backend_type = 'client backend' AND now() - xact_start > %s * interval '1 s'"
             " AND usesysid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper) ORDER BY xact_start",
-            [seconds, database],
+            [seconds],
         ).fetchall()
         for pid, *_ in rows if end else ():
             link.execute("SELECT pg_terminate_backend(%s)", [pid])

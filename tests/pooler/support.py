@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from haop.operations import dsn
+from haop.operations import dsn, pooler
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.waiting import wait_until
@@ -82,10 +82,14 @@ def await_writes(at_work: Sequence[Client]) -> None:
 
 
 @contextmanager
-def pooled(runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None) -> Iterator[Cluster]:
+def pooled(
+    runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None, postgres: int | None = None
+) -> Iterator[Cluster]:
     """A running cluster with a pooler that answers, and a table `pooled`."""
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime=runtime, guard=guard, parameters=parameters)
+        made = support.make_project(
+            folder / "shop", runtime=runtime, guard=guard, parameters=parameters, postgres=postgres
+        )
         config = made.project.root / "haop.toml"
         config.write_text(config.read_text() + pooler_table(runtime))
         with support.running(Cluster.of(load(made.project.root))) as cluster:
@@ -100,6 +104,12 @@ def pooler_table(runtime: str) -> str:
     if runtime == "local" and not shutil.which("pgbouncer", path="/usr/sbin:/usr/bin"):
         (pytest.fail if "pgbouncer" in REQUIRED else pytest.skip)("pgbouncer is not on this machine")
     return f"\n[pooler]\nport = {support.free_ports(1)}\n"
+
+
+def version(cluster: Cluster) -> tuple[int, int]:
+    """That of its PgBouncer."""
+    major, minor = pooler.version(cluster).split(".")[:2]
+    return int(major), int(minor)
 
 
 def answers(conninfo: str) -> bool:

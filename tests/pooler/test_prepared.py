@@ -5,12 +5,11 @@ import json
 import psycopg
 import pytest
 
-from haop.operations import pooler
 from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import require
-from tests.pooler.support import pooler_table, through
+from tests.pooler.support import pooler_table, through, version
 
 CODE = "pooler-prepared-statements"
 
@@ -28,8 +27,7 @@ def shop(runtime):
 
 
 def is_old(cluster):
-    major, minor = pooler.version(cluster).split(".")[:2]
-    return (int(major), int(minor)) < (1, 21)
+    return version(cluster) < (1, 21)
 
 
 @pytest.mark.core

@@ -29,6 +29,7 @@ _LOCKED_OUT = (
 _ENDPOINT = "An application that knows one host reaches the primary only through the endpoint."
 _ONE_HOST = "An application that names one node fails from the first failover on, although every server is healthy."
 _POOLED = "A pooler that runs may be paused, refuse the application, or lead to a standby."
+_SUPERUSER = "The pooler gets no verifier of a superuser: with one it could take over the cluster."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
@@ -113,6 +114,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("endpoint-restarted", "the endpoint has not died lately", _ENDPOINT, _endpoint_gaps),
     _check("writes-to-standby", "no application writes to a standby", _ONE_HOST, _primary_gaps),
     _check("pooler-refused", "the application can write through the pooler", _POOLED, _pooler_gaps),
+    _check("pooler-superuser", "the pooler accepts the application's role", _SUPERUSER),
     _check("fenced", "no node is fenced", _SECOND_PRIMARY),
     _check("fence-broken", "no server is running on the data of a fenced node", _SECOND_PRIMARY),
     _check(

@@ -1,0 +1,192 @@
+"""What clients may ask of the pooler, in each version of PgBouncer: databases, parameters, settings and roles."""
+
+import json
+import socket
+import ssl
+import struct
+import subprocess
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from haop.errors import HaopError
+from haop.operations import pooler
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import require
+from tests.pooler.support import answers, await_writes, clients, connect, pooled, through, version
+from tests.pooler.test_pooler import move, reads_from_standby
+
+OTHER = 'Other-db.2 "b"'
+SSL_REQUEST, PROTOCOL = 80877103, 3 << 16
+REFUSAL = "superusers cannot use the pooler; use haop dsn --route endpoint"
+DUMP = rb"""
+SET statement_timeout = 0;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET default_tablespace = '';
+CREATE TABLE public.moved (n integer);
+COPY public.moved (n) FROM stdin;
+7
+\.
+"""
+DEFAULT_PATH = '"$user", public'
+
+
+@pytest.fixture(scope="module", params=["local-15", "compose-15", "compose-17", "compose-18"])
+def shop(request):
+    """The images have PgBouncer 1.18, 1.24 and 1.26. The database OTHER is created after `haop up`."""
+    runtime, major = request.param.split("-")
+    if major == "17":
+        require(18, runtime)
+        if "postgres:17" not in support.compose_images():
+            pytest.skip("the image postgres:17 is not on this machine")
+    with pooled(runtime, postgres=require(int(major), runtime)) as cluster:
+        administer(cluster, 'CREATE DATABASE "Other-db.2 ""b""" OWNER shop TEMPLATE template0')
+        administer(cluster, "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC", OTHER)
+        administer(cluster, "GRANT CONNECT ON DATABASE postgres, shop TO PUBLIC")
+        administer(cluster, "CREATE SCHEMA tenant AUTHORIZATION shop", "shop")
+        yield cluster
+
+
+def administer(cluster, statement, database="postgres"):
+    return support.sql(cluster, support.primary_of(cluster), statement, database=database)
+
+
+def address(cluster, **parameters):
+    return make_conninfo(through(cluster), **parameters)
+
+
+def value(link, statement):
+    ((found,),) = link.execute(statement).fetchall()
+    return found
+
+
+@pytest.mark.parametrize("database", [OTHER, "postgres"])
+def test_it_serves_every_database(shop, database):
+    with connect(address(shop, dbname=database)) as link:
+        assert value(link, "SELECT current_database()") == database
+    with pytest.raises(psycopg.OperationalError, match="authentication failed"):
+        connect(address(shop, dbname=database, password="wrong"))
+
+
+def test_a_missing_database_is_named(shop):
+    with pytest.raises(psycopg.OperationalError, match='database "missing" does not exist'):
+        connect(address(shop, dbname="missing"))
+
+
+@pytest.mark.parametrize("database", ["shop", OTHER])
+def test_it_follows_the_changes_of_a_role(shop, database):
+    first, second = (address(shop, dbname=database, user="New-role.1", password=each) for each in ("first", "second"))
+    administer(shop, """CREATE ROLE "New-role.1" LOGIN PASSWORD 'first'""")
+    try:
+        wait_until(lambda: answers(first), deadline=30, waiting_for="the new role")
+        administer(shop, """ALTER ROLE "New-role.1" PASSWORD 'second'""")
+        wait_until(lambda: answers(second), deadline=30, waiting_for="the new password")
+        assert not answers(first)
+    finally:
+        administer(shop, 'DROP ROLE "New-role.1"')
+    wait_until(lambda: not answers(second), deadline=30, waiting_for="the refusal of the dropped role")
+
+
+def test_a_switchover_holds_the_clients_of_every_database_but_no_reader(shop):
+    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
+    old = support.primary_of(shop)
+    with clients(address(shop, dbname=OTHER), 3) as at_work, connect(through(shop, read=True)) as reader:
+        reader.execute("BEGIN")
+        move(shop)
+        await_writes(at_work)
+        reader.close()
+    assert support.primary_of(shop) != old
+    assert not [error for client in at_work for error in client.errors]
+    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the new standby")
+
+
+def test_a_transaction_in_another_database_is_named_by_a_switchover(shop):
+    with connect(address(shop, dbname=OTHER)) as sleepy:
+        sleepy.execute("BEGIN")
+        with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop"):
+            move(shop)
+        sleepy.execute("COMMIT")
+        assert value(sleepy, "SELECT 1") == 1
+
+
+@pytest.mark.parametrize(
+    ("change", "setting", "default"),
+    [
+        ("SET search_path = tenant", "search_path", DEFAULT_PATH),
+        ("SET statement_timeout = '1h'", "statement_timeout", "0"),
+        ("SET default_transaction_read_only = on", "default_transaction_read_only", "off"),
+        ("SET ROLE pg_database_owner", "role", "none"),
+    ],
+)
+def test_a_set_reaches_no_other_client(shop, change, setting, default):
+    with connect(through(shop)) as one, connect(through(shop)) as other:
+        one.execute(change)
+        assert {value(other, f"SHOW {setting}") for _ in range(10)} == {default}
+
+
+def test_a_dump_is_loaded_and_reaches_no_other_client(shop):
+    psql = support.installation(require(15), None).bindir / "psql"
+    with connect(through(shop)) as other:
+        subprocess.run((psql, "-Xq1", "-v", "ON_ERROR_STOP=1", through(shop)), input=DUMP, check=True)
+        assert {value(other, "SELECT n FROM moved") for _ in range(10)} == {7}
+
+
+def test_statement_timeout_is_accepted_at_login(shop):
+    """As a parameter of its own, as node-postgres sends it; libpq can only send it in `options`."""
+    parameters = b"\0".join((b"user", b"shop", b"database", b"shop", b"statement_timeout", b"300000", b"", b""))
+    tls = ssl.create_default_context(cafile=shop.accounts.admin.ca)
+    with socket.create_connection(("127.0.0.1", shop.project.spec.sidecars["pooler"].port), timeout=30) as plain:
+        plain.sendall(struct.pack("!ii", 8, SSL_REQUEST))
+        assert plain.recv(1) == b"S"
+        with tls.wrap_socket(plain, server_hostname="127.0.0.1") as link:
+            link.sendall(struct.pack("!ii", len(parameters) + 8, PROTOCOL) + parameters)
+            assert b"SCRAM-SHA-256" in link.recv(1000)
+
+
+def test_options_are_accepted_from_1_20_on(shop):
+    asked = address(shop, options="-c statement_timeout=300000 -c TimeZone=Asia/Tokyo")
+    if version(shop) < (1, 20):
+        with pytest.raises(psycopg.OperationalError, match="unsupported startup parameter: options"):
+            connect(asked)
+        return
+    with connect(asked) as link:
+        assert {value(link, "SHOW TimeZone") for _ in range(3)} == {"Asia/Tokyo"}
+
+
+def test_the_search_path_of_a_login_holds_or_is_refused(shop):
+    asked = address(shop, options="-c search_path=tenant")
+    if version(shop) < (1, 26):
+        with pytest.raises(psycopg.OperationalError, match="unsupported startup parameter"):
+            connect(asked)
+        return
+    with connect(asked) as tenant, connect(through(shop)) as other:
+        paths = [value(link, "SHOW search_path") for link in (tenant, tenant, other) * 10]
+    assert paths == ["tenant", "tenant", DEFAULT_PATH] * 10
+
+
+def test_a_superuser_is_told_why_and_where_to_connect(shop):
+    admin = shop.accounts.admin
+    for password in (admin.password, "wrong"):
+        with pytest.raises(psycopg.OperationalError, match=REFUSAL):
+            connect(address(shop, user=admin.user, password=password))
+    assert not [row for row in pooler.pools(shop) if "superuser" in row["user"]]
+
+
+@pytest.mark.parametrize("database", ["shop", OTHER, "pgbouncer"])
+def test_the_name_in_that_message_lets_no_client_in(shop, database):
+    assert not answers(address(shop, dbname=database, user=REFUSAL))
+
+
+def test_an_owner_who_is_a_superuser_is_no_outage(shop, haop):
+    administer(shop, "ALTER ROLE shop SUPERUSER")
+    try:
+        wait_until(lambda: not answers(through(shop)), deadline=30, waiting_for="the refusal")
+        done = haop("-C", str(shop.project.root), "status", "--json")
+    finally:
+        administer(shop, "ALTER ROLE shop NOSUPERUSER")
+        wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the owner to be accepted again")
+    found = [each for each in json.loads(done.out)["findings"] if each["code"].startswith("pooler")]
+    assert [(each["code"], each["severity"]) for each in found] == [("pooler-superuser", "info")]
+    assert done.code == 0
