@@ -11,7 +11,6 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from haop.errors import HaopError
-from haop.operations import pooler
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -20,7 +19,6 @@ from tests.pooler.test_pooler import move, reads_from_standby
 
 OTHER = 'Other-db.2 "b"'
 SSL_REQUEST, PROTOCOL = 80877103, 3 << 16
-REFUSAL = "superusers cannot use the pooler; use haop dsn --route endpoint"
 DUMP = rb"""
 SET statement_timeout = 0;
 SELECT pg_catalog.set_config('search_path', '', false);
@@ -164,19 +162,6 @@ def test_the_search_path_of_a_login_holds_or_is_refused(shop):
     with connect(asked) as tenant, connect(through(shop)) as other:
         paths = [value(link, "SHOW search_path") for link in (tenant, tenant, other) * 10]
     assert paths == ["tenant", "tenant", DEFAULT_PATH] * 10
-
-
-def test_a_superuser_is_told_why_and_where_to_connect(shop):
-    admin = shop.accounts.admin
-    for password in (admin.password, "wrong"):
-        with pytest.raises(psycopg.OperationalError, match=REFUSAL):
-            connect(address(shop, user=admin.user, password=password))
-    assert not [row for row in pooler.pools(shop) if "superuser" in row["user"]]
-
-
-@pytest.mark.parametrize("database", ["shop", OTHER, "pgbouncer"])
-def test_the_name_in_that_message_lets_no_client_in(shop, database):
-    assert not answers(address(shop, dbname=database, user=REFUSAL))
 
 
 def test_an_owner_who_is_a_superuser_is_no_outage(shop, haop):

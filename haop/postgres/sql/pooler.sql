@@ -1,6 +1,5 @@
--- What PgBouncer may know of the roles, and no other client: the verifiers of those without special rights.
--- A superuser gets a name that says why it is refused; templates/pooler.sh.j2 has that name, too, and explains it.
--- Safe to run again; needs a superuser.
+-- What PgBouncer may know of the roles of this database, and no other client: the verifiers of those without special
+-- rights. Safe to run again; needs a superuser.
 DO $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'haop_pooler') THEN
@@ -14,14 +13,9 @@ BEGIN
     END IF;
     GRANT USAGE ON SCHEMA haop_pooler TO haop_pooler;
     CREATE OR REPLACE FUNCTION haop_pooler.credentials(wanted text) RETURNS TABLE (usename name, passwd text)
-        LANGUAGE sql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-        AS $body$
-            SELECT CASE WHEN rolsuper THEN refusal ELSE rolname END,
-                CASE WHEN rolsuper THEN gen_random_uuid()::text ELSE rolpassword END
-            FROM pg_authid, CAST('superusers cannot use the pooler; use haop dsn --route endpoint' AS name) AS refusal
-            WHERE rolname = wanted AND rolname <> refusal AND rolcanlogin AND (rolsuper OR NOT rolreplication)
-                AND coalesce(rolvaliduntil > now(), true)
-        $body$;
+        LANGUAGE sql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+        AS 'SELECT rolname, rolpassword FROM pg_authid WHERE rolname = wanted AND rolcanlogin AND NOT rolsuper
+            AND NOT rolreplication AND coalesce(rolvaliduntil > now(), true)';
     REVOKE ALL ON FUNCTION haop_pooler.credentials(text) FROM PUBLIC;
     GRANT EXECUTE ON FUNCTION haop_pooler.credentials(text) TO haop_pooler;
 END
