@@ -11,6 +11,7 @@ for command in (
     "compose",
     "failover",
     "guard 3",
+    "endpoint",
     "pooler",
     "pooler compose",
     "django_router",

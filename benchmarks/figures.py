@@ -73,6 +73,18 @@ TABLES = {
             "kill-compose": ("killed primary, Compose", _POOLED),
         },
     ),
+    "endpoint": Table(
+        "medians",
+        {"endpoint": "through the endpoint", "direct": "directly", "pooler": "through PgBouncer"},
+        {
+            "kill-local": ("write gap of a killed primary, processes (slowest)", "{:.2f} s ({:.2f})"),
+            "kill-compose": ("the same on Compose", "{:.2f} s ({:.2f})"),
+            "read-1": ("pgbench, transactions a second: select-only, 1 client", "{:,.0f}"),
+            "read-8": ("select-only, 8 clients", "{:,.0f}"),
+            "write-8": ("default script, 8 clients", "{:,.0f}"),
+            "adoption": ("write gap of `haop adopt`, one run each: 15 MB; 1 GB", "{:.1f} s; {:.1f} s"),
+        },
+    ),
     "django": Table(
         "",
         {"kit": "haop's kit", "multidb": "django-multidb-router 0.11", "plain": "Django's backend, all hosts"},
