@@ -13,6 +13,7 @@ from haop.model import session
 from haop.model.confirming import quorum
 from haop.model.containers import layout
 from haop.model.endpoint import Endpoint
+from haop.model.parameters import OWN_PARAMETERS
 from haop.model.service import Kind, Service
 from haop.model.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.shipped import shipped
@@ -88,9 +89,11 @@ def compose(
         "session": session.options(session.own(spec.postgres)),
         "database": spec.database,
         "owner": spec.owner,
+        "own_parameters": sorted(OWN_PARAMETERS),
         "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
     }
-    names = ["compose.yaml", "health.sh", "new_cluster.sh", *(["endpoint/service.yaml"] if spec.guests else [])]
+    names = ["compose.yaml", "health.sh", "init_scripts.sh", "new_cluster.sh"]
+    names += ["endpoint/service.yaml"] if spec.guests else []
     roles = {"roles.sql": (Path(__file__).parent / "postgres/sql/roles.sql").read_text(encoding="utf-8")}
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     return {**_rendered(names, values), **roles, **{n: path.read_text(encoding="utf-8") for n, path in copies.items()}}

@@ -87,7 +87,7 @@ def main() -> int:
         if missed := unrendered({"/".join(path.relative_to(folder).parts[1:]) for path in scripts}):
             sys.exit(f"not checked: {', '.join(sorted(missed))}; render it in tests/shellcheck.py")
         commands = [
-            *(("shellcheck", "--shell=sh", path) for path in scripts),
+            *(("shellcheck", path) for path in scripts),  # each in the dialect of its first line
             ("shellcheck", *(path for path in files if is_script(path) and TEMPLATES not in path.parents)),
             (hadolint, *(path for path in files if path.name == "Dockerfile")),
         ]

@@ -1,10 +1,12 @@
 """Compose stacks of tests: made, looked at with `docker` itself, and gone afterwards."""
 
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -169,3 +171,19 @@ def has_ended(cluster: Cluster, service: str) -> None:
 
 def log(cluster: Cluster, service: str) -> str:
     return docker("logs", container(cluster, service))
+
+
+@cache
+def stand_in(name: str) -> str:
+    """The image of a folder of tests/images, built now."""
+    docker(
+        "build", "--quiet", "--force-rm", "--tag", f"haop-test-{name}", str(Path(__file__).parents[1] / "images" / name)
+    )
+    return f"haop-test-{name}"
+
+
+def with_image(cluster: Cluster, image: str) -> Cluster:
+    """The cluster with another image for its nodes."""
+    config = cluster.project.root / "haop.toml"
+    config.write_text(re.sub(r'(?m)^(# )?image = "postgres:.*', f'image = "{image}"', config.read_text()))
+    return loaded(cluster.project.root)

@@ -5,6 +5,8 @@ SELECT
     pg_conf_load_time() AS loaded_at,
     greatest(
         (pg_stat_file(current_setting('config_file'))).modification,
+        (SELECT max((pg_stat_file(sourcefile, true)).modification)  -- the files that it includes
+            FROM (SELECT DISTINCT sourcefile FROM pg_settings) AS files),
         (pg_stat_file(current_setting('hba_file'))).modification,
         (pg_stat_file('postgresql.auto.conf')).modification,
         (pg_stat_file(current_setting('ssl_cert_file'), true)).modification) >= date_trunc('second', pg_conf_load_time()) AS stale

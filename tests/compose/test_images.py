@@ -1,0 +1,137 @@
+"""Images of extensions: their init scripts run as in the official image, and their settings reach every node."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from haop.operations.cluster import Cluster
+from haop.project import Project
+from tests import support
+from tests.backup.support import await_archived, ended_afterwards, take, with_repository
+from tests.compose import stacks
+from tests.compose.test_life import with_scripts
+
+SETTINGS = {
+    "shared_preload_libraries": "pg_stat_statements",  # from the sample file
+    "pg_stat_statements.max": "1234",
+    "max_worker_processes": "19",
+    "work_mem": "7MB",  # from an included folder
+    "extension.text": "it's a \\ in /var/lib/postgresql/data/pgdata",
+    "maintenance_work_mem": "90MB",  # haop.toml overrides the image
+    "wal_level": "replica",  # and so does haop
+    "max_wal_senders": "22",
+    "default_text_search_config": "pg_catalog.simple",  # not initdb's choice, as on every runtime
+}
+
+
+def settings(cluster, node, names=SETTINGS):
+    return {name: support.sql(cluster, node, f"SHOW {name}")[0][0] for name in names}
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with support.folder() as folder:
+
+        def change(made):
+            return with_repository(stacks.with_image(made, stacks.stand_in("extension")), folder / "backups")
+
+        parameters = {"maintenance_work_mem": "90MB"}
+        with stacks.up_and_running(folder / "shop", change, postgres=17, parameters=parameters) as cluster:
+            yield cluster
+
+
+def test_init_scripts_have_the_functions_and_variables_of_the_official_image(shop):
+    assert dict(support.sql(shop, "db2", "SELECT * FROM seen", database="shop")) == {
+        "unset variable": "", "after a restart": "19", "over loopback": "7MB", "option": "with a space",
+        "file_env": "from a file, the default", "nested": "shop", "password": "given", "after exit 0": "postgres",
+    }  # fmt: skip
+    assert support.sql(shop, "db2", "SELECT 1", database="second") == [(1,)]
+    assert "\nlocal   all             all                                     scram-sha-256" in stacks.execute(
+        shop, "db1", 'cat "$PGDATA/pg_hba.conf"'
+    ), "trust was only for the scripts"
+
+
+def test_the_log_names_the_settings_that_are_not_used(shop):
+    warnings = [line.partition("haop: ")[2] for line in stacks.log(shop, "db1").splitlines() if "is not used" in line]
+    assert warnings == [
+        "maintenance_work_mem of the image or an init script is not used: set it under [postgres.parameters]",
+        "max_wal_senders of the image or an init script is not used: set it under [postgres.parameters]",
+        "wal_level of the image or an init script is not used: haop sets it",
+    ]
+
+
+def test_every_node_has_the_settings_also_after_a_rewind_and_a_clone(shop, haop):
+    where = ("-C", str(shop.project.root))
+    assert settings(shop, "db1") == settings(shop, "db2") == SETTINGS
+    support.sql(
+        shop, "db1", "BEGIN; CREATE TABLE prepared (); PREPARE TRANSACTION 'open'"
+    )  # recovery needs the setting
+    shop.runtime.kill("db1")
+    for command in (
+        ("failover", "--yes"),
+        ("rejoin", "db1", "--yes"),
+        ("rebuild", "db1", "--yes"),
+        ("switchover", "--yes"),
+    ):
+        done = haop(*where, *command)
+        assert done.code == 0, done.out + done.err
+        assert settings(shop, support.primary_of(shop)) == SETTINGS
+    support.sql(shop, "db1", "ROLLBACK PREPARED 'open'")
+    assert settings(shop, "db2") == SETTINGS
+
+
+def test_a_change_of_haop_toml_is_reloaded_and_without_it_the_images_value_applies(shop, haop):
+    config = shop.project.root / "haop.toml"
+    before, started = config.read_text(), stacks.started(shop)
+    stacks.up(shop)
+    for text, value in ((before.replace('maintenance_work_mem = "90MB"', ""), "70MB"), (before, "90MB")):
+        config.write_text(text)
+        stacks.up(stacks.loaded(shop.project.root))
+        for node in ("db1", "db2"):
+            assert settings(shop, node, ["maintenance_work_mem"]) == {"maintenance_work_mem": value}
+    assert stacks.started(shop) == started
+
+
+def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
+    take(shop)
+    await_archived(shop)
+    place = shop.project.root.with_name(f"copy-{os.getpid()}")
+    done = haop("-C", str(shop.project.root), "copy", str(place), f"--first-port={support.free_ports(2)}")
+    with ended_afterwards(place) as copy:
+        assert done.code == 0, done.err
+        assert settings(copy, "db1") == SETTINGS
+        archiving = "SELECT setting FROM pg_file_settings WHERE name = 'archive_command'"
+        assert (support.sql(shop, "db1", archiving), support.sql(copy, "db1", archiving)) == ([("false",)], [])
+
+
+def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(folder, haop):
+    made = with_scripts(support.make_project(folder / "shop", runtime="compose"), {"1.sh": b""})
+    home = made.project.root / "initdb.d"
+    with stacks.ended(made):
+        for mode, text, reason in (
+            (0o700, "", "the user postgres cannot read /docker-entrypoint-initdb.d"),
+            (0o755, "false\ntrue", "the init script /docker-entrypoint-initdb.d/1.sh failed"),
+            (0o755, 'echo "shared_preload_libraries = x" >>"$PGDATA/postgresql.conf"', "PostgreSQL does not start"),
+        ):  # fmt: skip
+            home.chmod(mode)
+            (home / "1.sh").write_text(text)
+            done = haop("-C", "shop", "up")
+            assert (done.code, reason in done.err) == (1, True), done.err
+            made.runtime.stop("db1")  # Docker restarts it again and again
+        (home / "1.sh").write_text("")
+        assert haop("-C", "shop", "up").code == 0
+        assert settings(made, "db2", ["config_file"]) == {"config_file": "/etc/haop/postgresql.conf"}, "nothing to keep"
+
+
+@pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
+def test_a_new_cluster_has_any_name_for_its_database_and_owner(folder, database, owner):
+    project = support.make_project(folder / "shop", runtime="compose").project
+    with stacks.ended(Cluster.of(Project(project.root, replace(project.spec, database=database, owner=owner)))) as made:
+        stacks.rendered(made)
+        stacks.compose(made, "up", "--detach", "--wait", "db1")
+        of_database = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()"
+        assert support.sql(made, "db1", of_database, database=database) == [(owner,)]
+        assert support.sql(made, "db1", f"SELECT has_database_privilege('{owner}', '{database}', 'CONNECT')") == [
+            (True,)
+        ]

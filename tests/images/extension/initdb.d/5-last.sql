@@ -1,0 +1,1 @@
+INSERT INTO seen VALUES ('after exit 0', current_user);
