@@ -1,6 +1,7 @@
 """Runs `docker compose` for one project: creates and removes containers, networks and volumes."""
 
 import os
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -36,6 +37,15 @@ class Compose:
         return dict(line.split() for line in output.splitlines() if line.strip())
 
 
+def pull(image: str, engine: str, say: Callable[[str], None]) -> None:
+    """Pull an image on that engine, with the logins of the `docker` command.
+
+    Raises:
+        CommandFailed: with the last lines of its output.
+    """
+    watch(("docker", "pull", image), say, environment=_environment() | {"DOCKER_HOST": engine})
+
+
 def check_version() -> None:
     """Refuse to continue without Compose v2.
 
@@ -47,8 +57,8 @@ def check_version() -> None:
         output = run(("docker", "compose", "version", "--short"), environment=_environment()).stdout.strip()
     except CommandFailed as error:
         raise Refused("`docker compose` does not work: Docker Compose v2 is not installed", hint=hint) from error
-    numbers = output.lstrip("v").split("-")[0].split("+")[0].split(".")
-    if not all(part.isdigit() for part in numbers[:2]) or tuple(int(part) for part in numbers[:2]) < _OLDEST:
+    # A build without a number, such as conda-forge's "dev", is not known to be too old.
+    if (found := re.match(r"v?(\d+)\.(\d+)", output)) and (int(found[1]), int(found[2])) < _OLDEST:
         raise Refused(f"Docker Compose {output} is too old", hint=f"haop needs 2.20 or newer; {hint}")
 
 

@@ -48,6 +48,22 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
         )
 
 
+def check_base(spec: ClusterSpec, containers: "Containers") -> None:
+    """Refuse an image to which Patroni cannot be added, if the image is on that machine.
+
+    Raises:
+        Refused: it is not made from Debian, as Alpine images are not.
+    """
+    image, folder = node_image(spec), f"/usr/lib/postgresql/{spec.postgres}/bin"
+    code, _ = containers.run_once(image, ["sh", "-c", f"command -v apt-get && test -d {folder}"]) or (0, "")
+    if code:
+        raise Refused(
+            f"Patroni cannot be added to the image {image}: that needs apt-get and PostgreSQL in {folder}, which "
+            "Alpine images do not have",
+            hint=f"set image under [compose] to an image made from Debian, such as postgres:{spec.postgres}",
+        )
+
+
 def check_running(spec: ClusterSpec, containers: "Containers") -> None:
     """Refuse a version whose data directory is not that of the running nodes: haop would not find their files.
 

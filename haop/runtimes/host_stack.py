@@ -15,8 +15,10 @@ from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError, HostSilent, Refused
 from haop.hosts import reach
 from haop.model.hosts import HostSpec
-from haop.model.service import Service
+from haop.model.service import Kind, Service
+from haop.model.spec import node_image
 from haop.project import ENV, Project
+from haop.runtimes import container_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -92,6 +94,17 @@ class HostStack:
                 with suppress(OSError), socket.create_connection((self.host.address, port), _CONNECT_SECONDS):
                     hint = "stop what listens there (ss -ltnp), or choose another port in haop.toml"
                     raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
+
+    def check_base(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> None:
+        """Before the nodes' image is built: pull the image that it is built from, and refuse an unusable one."""
+        from haop.docker.compose import pull  # noqa: PLC0415 - see above
+
+        built = [each.image for each in services.values() if each.kind is Kind.NODE and each.image]
+        if all(map(self.containers.has_image, built)):
+            return
+        if not self.containers.has_image(base := node_image(self._project.spec)):
+            pull(base, reach.engine(self.host), say)
+        container_version.check_base(self._project.spec, self.containers)
 
     def create(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""

@@ -118,6 +118,7 @@ class HostsRuntime(BreakableHosts):
                 shared_files.share(stack, self._project, name)
 
         with step("create containers") as say:
+            on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
             on_each(self._stacks, partial(make, say=say))
         return outdated
 

@@ -1,0 +1,82 @@
+"""Alpine images have BusyBox's programs, another user ID and no apt: they work on Compose, but not with Patroni."""
+
+import pytest
+
+from haop.backup.choice import Target
+from haop.waiting import wait_until
+from tests import support
+from tests.backup.support import await_archived, restored, take, with_repository, write
+from tests.compose import stacks
+from tests.compose.test_life import SCRIPTS, await_health, with_scripts
+from tests.pooler.support import answers, pooler_table, through
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with support.folder() as folder:
+
+        def change(made):
+            made = with_scripts(stacks.with_image(made, stacks.stand_in("busybox")), SCRIPTS)
+            return stacks.more_toml(with_repository(made, folder / "backups"), pooler_table("compose"))
+
+        with stacks.up_and_running(folder / "shop", change, postgres=18) as cluster:
+            yield cluster
+
+
+def succeeds(haop, cluster, *command):
+    done = haop("-C", str(cluster.project.root), *command)
+    assert done.code == 0, done.out + done.err
+    return done.out
+
+
+def test_nodes_and_pooler_are_healthy(shop):
+    assert stacks.execute(shop, "db1", "id -u postgres; readlink /bin/sh").split() == ["70", "/busybox/sh"]
+    await_health(shop, support.primary_of(shop), "healthy", "primary")
+    await_health(shop, support.standby_of(shop), "healthy", "standby, streaming")
+    wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the pooler")
+    assert support.sql(shop, "db2", "SELECT count(*) FROM ran", database="shop") == [(3,)]
+
+
+def test_a_former_primary_is_rewound_and_its_own_wal_is_kept(shop, haop):
+    old, new = support.primary_of(shop), support.standby_of(shop)
+    support.cut_stream(shop, new)
+    support.sql(shop, old, "CREATE TABLE lost AS SELECT generate_series(1, 10000)")
+    shop.runtime.kill(old)
+    support.promote_without_salvage(shop)
+    succeeds(haop, shop, "rejoin", old, "--yes")
+    stacks.streaming(shop, new, old)
+    assert "haop: rewind: diverged at" in stacks.log(shop, old)
+    assert f"haop: WAL that only {old} has" in stacks.log(shop, old)
+
+
+def test_a_failover_loses_no_row_and_the_pooler_follows(shop, haop):
+    old, new = support.primary_of(shop), support.standby_of(shop)
+    support.cut_stream(shop, new)
+    support.sql(shop, old, "CREATE TABLE salvaged AS SELECT 42")
+    shop.runtime.kill(old)
+    succeeds(haop, shop, "failover", "--yes")
+    succeeds(haop, shop, "rejoin", old, "--yes")
+    assert support.sql(shop, old, "TABLE salvaged") == [(42,)]
+    wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the pooler")
+
+
+def test_backups_are_taken_verified_and_restored(shop, haop):
+    write(shop, 1, 5)
+    take(shop, full=True)
+    write(shop, 6, 10)
+    take(shop)
+    succeeds(haop, shop, "restore-point", "good")
+    write(shop, 11, 12)
+    await_archived(shop)
+    succeeds(haop, shop, "backup", "verify")
+    assert restored(shop, Target()) == {*range(1, 13)}
+    haop("-C", str(shop.project.root), "restore", "--to-name", "good", "--yes")
+    assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
+
+
+def test_patroni_is_refused_before_anything_is_built(folder, haop):
+    made = support.make_project(folder / "shop", runtime="hosts", postgres=18)
+    made = stacks.with_image(made, stacks.stand_in("busybox"))
+    done = haop("-C", "shop", "up")
+    assert (done.code, "Patroni cannot be added to the image haop-test-busybox" in done.err) == (2, True), done.err
+    assert stacks.left(made.project.spec.name) == []
