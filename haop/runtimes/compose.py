@@ -16,7 +16,7 @@ from haop.errors import HaopError
 from haop.model.endpoint import Endpoint
 from haop.model.service import ENDED, Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
-from haop.runtimes import container_logs, container_scripts, container_version, markers, secret_files
+from haop.runtimes import container_logs, container_scripts, container_version, markers, secret_files, selinux
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.container_data import ContainerData
 from haop.runtimes.container_making import is_node
@@ -96,12 +96,13 @@ class ComposeRuntime:
         container_version.check_running(self._spec, self.stack.containers)
 
     def provide(self, services: Mapping[str, Service]) -> None:
-        """Write the files below `.haop/secrets` that compose.yaml mounts."""
+        """Write the files below `.haop/secrets` that compose.yaml mounts, and label haop's mounts for SELinux."""
         state = self.stack.project.state
         secret_files.write(state / "secrets", services)
         if Monitoring.name in services and not (folder := (state / SOCKET).parent).exists():
             folder.mkdir()
             folder.chmod(0o755)  # whatever the umask is: its user is none of this machine
+        selinux.share((self.stack.project.stack, state / "secrets", (state / SOCKET).parent))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers; running containers are not changed."""

@@ -125,7 +125,7 @@ def _check_port(containers: "Containers", name: str, port: int) -> None:
         return
     holder: str | None = None
     for other in containers.client.containers():
-        if any(published.get("PublicPort") == port for published in other["Ports"]):
+        if any(published.get("PublicPort") == port for published in other["Ports"] or ()):
             holder = f"the container {other['Names'][0].lstrip('/')}"
     if holder := holder or processes.port_holder(port):
         raise Refused(
