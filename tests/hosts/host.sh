@@ -1,9 +1,10 @@
 #!/bin/sh
 # One host of the tests, in namespaces of its own: what a machine with Docker and sshd is to haop.
-#   unshare -m -n -u -p -f --mount-proc sh host.sh NAME ADDRESS FOLDER
+#   unshare -m -n -u -p -f --mount-proc sh host.sh NAME ADDRESS FOLDER [COMMAND OF THE ENGINE...]
 # Whoever starts it gives it the network device eth0. It writes its log to standard output.
 set -eu
 name=$1 address=$2 folder=$3
+shift 3
 
 hostname "$name"
 mount -t tmpfs -o mode=755 tmpfs /run
@@ -15,6 +16,6 @@ ip link set eth0 up
 
 /usr/sbin/sshd -f /dev/null -h "$folder/../host_key" -o PidFile=/run/sshd.pid -o StrictModes=no -o UsePAM=no \
     -o AuthorizedKeysFile="$folder/../id.pub" -o PermitRootLogin=prohibit-password -o PasswordAuthentication=no
-# Containers use the host's network.
-exec dockerd --data-root "$folder/docker" --exec-root /run/docker --pidfile /run/docker.pid --bridge none \
-    --iptables=false --ip6tables=false --storage-driver overlay2 -H unix:///run/docker.sock
+# By default containers use the host's network.
+if [ "$#" = 0 ]; then set -- dockerd --bridge none --iptables=false --ip6tables=false --storage-driver overlay2; fi
+exec "$@" --data-root "$folder/docker" --exec-root /run/docker --pidfile /run/docker.pid -H unix:///run/docker.sock

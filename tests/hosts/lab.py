@@ -54,7 +54,8 @@ class Network:
 class Host:
     """One host, from the outside: its name, its address, and its first process."""
 
-    def __init__(self, number: int, network: Network, folder: Path) -> None:
+    def __init__(self, number: int, network: Network, folder: Path, dockerd: Sequence[str] = ()) -> None:
+        self._dockerd = dockerd
         self.name, self.address = f"h{number}", f"{network.prefix}.{number}"
         self._network = network
         self._number = number
@@ -72,11 +73,16 @@ class Host:
         """Its Docker engine, past ssh."""
         return f"unix:///proc/{self._first}/root/run/docker.sock"
 
+    @property
+    def inside(self) -> tuple[str, ...]:
+        """The beginning of a command that runs on it."""
+        return ("nsenter", f"--target={self._first}", "--mount", "--net", "--pid")
+
     def start(self) -> None:
         """Switch it on, and wait for its Docker engine."""
         self.folder.mkdir(exist_ok=True)
         argv = ("unshare", "-m", "-n", "-u", "-p", "-f", "--mount-proc", "sh", str(_HERE / "host.sh"), self.name,
-                self.address, str(self.folder))  # fmt: skip
+                self.address, str(self.folder), *self._dockerd)  # fmt: skip
         with (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
@@ -132,11 +138,15 @@ class Host:
 
 
 @contextmanager
-def hosts(count: int, images: Sequence[str]) -> Iterator[list[Host]]:
-    """So many hosts, which have these images, and which root can reach over ssh without a question."""
+def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Iterator[list[Host]]:
+    """So many hosts, which have these images, and which root can reach over ssh without a question.
+
+    `dockerd` is the command of another engine than this machine's.
+    """
     folder = Path(tempfile.mkdtemp(prefix="haop-hosts-", dir="/var/tmp"))
     network = Network()
-    made, ssh = [Host(number, network, folder) for number in range(1, count + 1)], _SSH / f"{network.name}.conf"
+    made = [Host(number, network, folder, dockerd) for number in range(1, count + 1)]
+    ssh = _SSH / f"{network.name}.conf"
     with ExitStack() as stack:
         stack.enter_context(network.running())
         stack.callback(shutil.rmtree, folder, ignore_errors=True)
