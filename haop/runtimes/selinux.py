@@ -25,7 +25,7 @@ def share(folders: Iterable[Path]) -> None:
         if folder.is_symlink():
             continue
         for parent, _, files in os.walk(folder):
-            for path in (parent, *(Path(parent, name) for name in files)):
+            for path in (Path(parent), *(Path(parent, name) for name in files)):
                 with suppress(OSError):
                     if b":container_file_t:" not in os.getxattr(path, _ATTRIBUTE, follow_symlinks=False):
                         os.setxattr(path, _ATTRIBUTE, _SHARED, follow_symlinks=False)

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from haop.operations.cluster import Cluster
 from haop.project import Project
+from haop.runtimes.compose import ComposeRuntime
 from tests import support
 from tests.backup.support import await_archived, ended_afterwards, take, with_repository
 from tests.compose import stacks
@@ -126,9 +126,11 @@ def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(
 
 @pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
 def test_a_new_cluster_has_any_name_for_its_database_and_owner(folder, database, owner):
-    project = support.make_project(folder / "shop", runtime="compose").project
-    with stacks.ended(Cluster.of(Project(project.root, replace(project.spec, database=database, owner=owner)))) as made:
+    with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as made:
         stacks.rendered(made)
+        named = Project(made.project.root, replace(made.project.spec, database=database, owner=owner))
+        script = ComposeRuntime(named, "").render(made.services)["new_cluster.sh"]
+        (named.stack / "new_cluster.sh").write_text(script)
         stacks.compose(made, "up", "--detach", "--wait", "db1")
         of_database = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()"
         assert support.sql(made, "db1", of_database, database=database) == [(owner,)]
