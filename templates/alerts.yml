@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: The application cannot write through the endpoint
           description: >-
-            HAProxy is stopped or paused, or cannot log in to the nodes. Read haop logs --node endpoint, then run haop up.
+            HAProxy is stopped or paused, or cannot log in to the nodes. Run haop status, which prints what to do.
       - alert: HaopEndpointRestarted
         expr: haop_finding{code="endpoint-restarted"} == 1
         labels: {severity: warning}

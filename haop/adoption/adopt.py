@@ -57,11 +57,21 @@ def execute(
         if not begun.prepared:
             _prepare(cluster, begun, docker, progress, given)
             begun = begun.save(folder, prepared=True)
+        elif not begun.moved:  # an older haop has not created them yet
+            _create(cluster, progress)
+        if begun.override:
+            with progress.step(f"write {Path(begun.override.file).name}"):
+                override.write(begun.override, begun.taken.volume)
         with defer_signals():  # the application waits
             begun = _take_over(cluster, begun, docker, progress)
         assessment = up.up(cluster, progress)
         begun.save(folder, done=True)
     return assessment
+
+
+def is_complete(begun: Record) -> bool:
+    """Whether nothing is left to do."""
+    return begun.done and not begun.released and (not begun.override or override.is_written(begun.override))
 
 
 def _write(folder: Path, decided: Adoption) -> Record:
@@ -82,14 +92,15 @@ def _prepare(cluster: Cluster, begun: Record, docker: Foreign, progress: Progres
         if node_image(spec).startswith(f"haop-adopted-{spec.name}:"):
             docker.tag(old, node_image(spec))
         check_settings(Containers(spec.name, cluster.secrets.cluster_id), node_image(spec), cluster.settings())
-    render.refresh(cluster)
-    cluster.runtime.create(cluster.services(), progress.step)
+    _create(cluster, progress)
     with progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
         _set_up_roles(cluster, begun, docker, old, given)
         docker.checkpoint(old)
-    if begun.override:
-        with progress.step(f"write {Path(begun.override.file).name}"):
-            override.write(begun.override, begun.taken.volume)
+
+
+def _create(cluster: Cluster, progress: Progress) -> None:
+    render.refresh(cluster)
+    cluster.runtime.create(cluster.services(), progress.step)
 
 
 def _set_up_roles(cluster: Cluster, begun: Record, docker: Foreign, old: OldContainer, given: Sequence[str]) -> None:

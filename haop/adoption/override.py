@@ -6,7 +6,6 @@ files as a YAML document of their own, which Compose merges like another file: n
 
 import os
 import re
-import shutil
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -16,10 +15,12 @@ from haop import rendering, state_file
 from haop.docker import application
 from haop.errors import HaopError
 from haop.model.adoption import OldContainer, OldServer, Override, Taken
+from haop.project import STATE
 
 _BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
 _LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_NAMES_FILES = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
 
 
@@ -43,12 +44,15 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
         variables["PGUSER"] = "postgres"
     text = rendering.override({
         "begin": _BEGIN, "end": _END, "is_new": bool(new), "service": old.service, "cluster": cluster,
+        "project": project.name,
         "folder": os.path.relpath(folder, Path(project.folder).resolve()), "mount": taken.mount, "variables": variables,
         "on_default": config.get("networks") == {"default": None},  # implicitly, which another network would end
     })  # fmt: skip
     return Override(
         project=replace(project, files=(*project.files, str(new))) if new else project, service=old.service,
-        file=str(new or project.files[-1]), is_new=bool(new), text=text,
+        file=str(new or project.files[-1]), text=text,
+        # Not beside it: it may have passwords, and git would not ignore another name.
+        copy=None if new else str(folder / STATE / f"{Path(project.files[-1]).name}.before-haop"),
     )  # fmt: skip
 
 
@@ -57,15 +61,15 @@ def _new_file(folder: Path, files: list[Path]) -> Path | None:
     default = next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
     overrides = [(folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES]
     env = folder / ".env"
-    names_files = "COMPOSE_FILE" in os.environ or (env.is_file() and b"COMPOSE_FILE" in env.read_bytes())
+    names_files = "COMPOSE_FILE" in os.environ or (env.is_file() and _NAMES_FILES.search(env.read_bytes()))
     if not default or files != [default] or names_files or any(map(os.path.lexists, overrides)):
         return None
     return default.with_suffix(f".override{default.suffix}")
 
 
-def copy_of(override: Override) -> Path:
-    """Where a file of the user is kept as it was."""
-    return Path(f"{override.file}.before-haop")
+def is_written(override: Override) -> bool:
+    """Whether its file has the lines; a new version of that file may have replaced them."""
+    return Path(override.file).is_file() and bool(_LINES.search(Path(override.file).read_bytes()))
 
 
 def write(override: Override, volume: str) -> None:
@@ -74,12 +78,14 @@ def write(override: Override, volume: str) -> None:
     Raises:
         HaopError: the service would not be the endpoint, or would mount the volume; the file is as it was.
     """
+    if is_written(override):
+        return
     file = Path(override.file).resolve()
-    text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
-    if override.is_new and text.strip():
+    text = file.read_bytes() if file.exists() else b""
+    if not override.copy and text.strip():
         raise HaopError(f"{file} was created meanwhile", hint="move it away")
-    if not override.is_new and not os.path.lexists(copy_of(override)):
-        shutil.copy2(file, copy_of(override))
+    if override.copy:
+        state_file.replace(Path(override.copy), text, mode=0o600)
     _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
     try:
         _verify(override, volume)
@@ -109,15 +115,14 @@ def _verify(override: Override, volume: str) -> None:
 
 def remove(override: Override) -> None:
     """Take the lines out again; what the user has added to the file since stays. Safe to call twice."""
-    file, copy = Path(override.file).resolve(), copy_of(override)
+    file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return
     text = _LINES.sub(b"", file.read_bytes())
-    if override.is_new and not text.strip():
+    if not override.copy and not text.strip():
         file.unlink()
     elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
         _replace(file, copy.read_bytes())
-        copy.unlink()
     else:
         _replace(file, text)
 

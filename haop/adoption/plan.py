@@ -53,17 +53,18 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
         _refuse(old, problems.of_container(old))
         server = docker.ask(old, query("adopt"))
     check_version()
+    config = _config(old) if in_place else {}
     known = passwords.known(old, server, wishes.passwords)
     reasons = problems.of_server(old, server, wishes.nodes, known)
     database = problems.application(old, server, wishes.database)
     if isinstance(database, Remark):
         reasons.append(database)
     elif in_place:
-        reasons += problems.in_place(old, server, rules.with_new_password(old, server, database, known))
+        unknown = rules.with_new_password(old, server, database, known)
+        reasons += problems.in_place(old, server, unknown, config.get("network_mode", ""))
     message = f"the cluster cannot have the name of its Compose project, {name}"
     _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
     assert not isinstance(database, Remark)
-    config = _config(old) if in_place else {}
     wanted = rules.Wanted(
         name=name, ports=_ports(old, server, wishes, in_place=in_place), in_place=in_place,
         # The next build of the service would take the image's name.
@@ -72,7 +73,7 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
     decided = rules.decide(old, server, wanted, database, known)
     if in_place:
         lines = override.plan(old, server, config, folder, name)
-        decided = replace(decided, override=lines, remarks=(*decided.remarks, *_of_folder(base, folder)))
+        decided = replace(decided, override=lines)
     _check_project(folder, decided)
     return folder, decided
 
@@ -94,16 +95,8 @@ def _config(old: OldContainer) -> Mapping[str, Any]:
     try:
         return application.service(old.project, old.service)
     except CommandFailed as error:
-        hint = "run haop in a shell in which `docker compose config` works"
+        hint = "set the variables that `docker compose config` needs in this shell"
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
-
-
-def _of_folder(base: Path, folder: Path) -> list[Remark]:
-    return applicable((
-        (base / "Dockerfile").exists(), "build-context",
-        f"{folder.name}/ has passwords and keys, and an image that is built from this folder could copy them",
-        f"add the line {folder.name} to .dockerignore",
-    ))  # fmt: skip
 
 
 def _ports(old: OldContainer, server: OldServer, wishes: Wishes, *, in_place: bool) -> tuple[int, ...]:

@@ -138,7 +138,7 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> l
             bool(md5),
             "md5",
             f"roles with MD5 passwords, which could not log in to a haop cluster: {', '.join(md5)}",
-            "give haop their passwords: --passfile; or SET password_encryption = 'scram-sha-256', then \\password ROLE",
+            "name their passwords with --passfile; or SET password_encryption = 'scram-sha-256', then \\password ROLE",
         ),
         (
             bool(passwordless),
@@ -149,8 +149,8 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> l
     )
 
 
-def in_place(old: OldContainer, server: OldServer, unknown: Collection[str]) -> list[Remark]:
-    """What would break an application that is not changed; `unknown` are roles that would get a new password."""
+def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = "") -> list[Remark]:
+    """What would break an unchanged application, or admit more clients; `unknown` roles would get a new password."""
     taken = Taken.of(old.mounts, server.data, server.major)
     apart = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
     lines = ", ".join(f"line {number} ({text})" for number, text in server.trusting)
@@ -165,7 +165,7 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str]) -> 
         (
             bool(server.trusting),
             "trust",
-            f"it lets other machines in without a password: {lines} of {server.hba_file}",
+            f"{server.hba_file} has trust for remote addresses: {lines}",
             "; ".join(cure),
         ),
         (
@@ -181,10 +181,16 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str]) -> 
             f"pg_dump it into a service with a named volume; {apart}",
         ),
         (
-            old.host_network,
-            "host-network",
-            "it has network_mode: host, so it cannot be on the network of the nodes",
-            f"give it ports instead; {apart}",
+            bool(network_mode),
+            "network-mode",
+            f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
+            f"remove that line, and publish its port; {apart}",
+        ),
+        (
+            old.is_public and server.restricts,
+            "hba-restricts",
+            "its port is public, and pg_hba.conf restricts clients by role, database or TLS, which would be lost",
+            f"publish the port on 127.0.0.1 only; {apart}",
         ),
     )
 

@@ -35,7 +35,7 @@ def of_access(server: OldServer, spec: ClusterSpec, database: OldDatabase, known
             bool(owner) and spec.owner != database.owner,
             "other-owner",
             f"haop psql and haop dsn use {spec.owner}; {database.owner}, which owns {database.name}, stays as it is",
-            f"if they are to use {database.owner}, give haop its password: --passfile",
+            f"if they are to use {database.owner}, name its password with --passfile",
         ),
         (
             not owner,
@@ -132,6 +132,12 @@ def of_service(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[
             "exec-password",
             f"in `docker compose exec {old.service}`, psql asks for the password of {', '.join(others)}",
             None,
+        ),
+        (
+            True,
+            "secrets-folder",
+            f"the folder {spec.name} gets passwords and keys",
+            "keep it out of images (.dockerignore), and out of containers that mount this folder",
         ),
         (
             True,

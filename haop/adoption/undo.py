@@ -13,7 +13,7 @@ from haop.docker import application
 from haop.docker.foreign import Foreign, foreign
 from haop.engines.base import ignored
 from haop.errors import HaopError, Refused
-from haop.model.adoption import OldContainer
+from haop.model.adoption import OldContainer, OldServer, Taken
 from haop.model.spec import node_image
 from haop.operations import down, switchover, up
 from haop.operations.cluster import Cluster
@@ -37,6 +37,12 @@ def plan(cluster: Cluster) -> Record:
     if spec.adopted.get("db1") != begun.taken.volume:
         hint = f'give db1 volume = "{begun.taken.volume}" in haop.toml again, then: haop up'
         raise Refused(f"db1 no longer has the adopted volume {begun.taken.volume}", hint=hint)
+    if begun.released and (running := [*cluster.engine.observe().reachable]):
+        message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
+        raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
+    if (lines := begun.override) and Path(lines.project.folder).resolve() != root.parent:
+        hint = "give the folder its former name"
+        raise Refused(f"the Compose project was adopted in {lines.project.folder}, and has moved", hint=hint)
     if not begun.override:
         with foreign() as docker:
             try:
@@ -68,12 +74,17 @@ def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
             slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
             try:
                 docker.move_back(node_image(spec), begun.taken, slots)
-            except HaopError as error:
+            except Refused as error:  # the volume is unchanged
                 begun.save(root, released=False)
                 again = "haop up, then haop adopt --undo" if begun.moved else "complete the adoption, then undo it"
                 raise HaopError(error.message, hint=again) from error
         with progress.step(f"start {begun.container}"):
-            old = _start(docker, begun)
+            old, server = _start(docker, begun)
+        if Taken.of(old.mounts, server.data, server.major) != begun.taken:
+            raise HaopError(
+                f"{old.name} runs, but not on the data in {begun.taken.volume}; the standbys are kept",
+                hint=f"mount it at {begun.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
+            )
         with progress.step("drop haop's roles, delete the standbys"):
             own = cluster.secrets
             made = next((account.name for account in begun.accounts if account.made), None)
@@ -88,13 +99,15 @@ def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
 
 def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
     status = cluster.engine.observe()
+    if not status.primary and [node.name for node in status.nodes if cluster.may_be_primary(node.name)] == ["db1"]:
+        return  # it has the newest data, and may be unable to start
     if not status.primary or (status.primary.name != "db1" and not status.streams("db1")):
         status = up.up(cluster, progress).status
     if not status.primary or status.primary.name != "db1":
         switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignored)
 
 
-def _start(docker: Foreign, begun: Record) -> OldContainer:
+def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
     if lines := begun.override:
         override.remove(lines)
         files = [file for file in lines.project.files if Path(file).exists()]
@@ -102,11 +115,10 @@ def _start(docker: Foreign, begun: Record) -> OldContainer:
     else:
         docker.start(begun.id, begun.restart)
 
-    def answering() -> OldContainer | None:
+    def answering() -> tuple[OldContainer, OldServer] | None:
         with suppress(HaopError):
             old = docker.find(lines.service, Path(lines.project.folder)) if lines else docker.find(begun.id)
-            docker.ask(old, query("adopt"))
-            return old
+            return old, docker.ask(old, query("adopt"))
         return None
 
     return wait_until(

@@ -83,10 +83,13 @@ def adopt(
     if not as_json:
         for line in _described(plan) if isinstance(plan, Adoption) else _resumed(plan):
             OUT.print(line, soft_wrap=True)
-    finished = not isinstance(plan, Adoption) and plan.done
+    finished = not isinstance(plan, Adoption) and operation.is_complete(plan)
     if not (dry_run or finished):
-        edit = f", append to {Path(plan.override.file).name}," if plan.override and not plan.override.is_new else ""
-        confirm(f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?", assume=yes)
+        edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
+        question = f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?"
+        if not isinstance(plan, Adoption) and plan.done and plan.override:
+            question = f"haop's lines are missing in {plan.override.file}. Write them again?"
+        confirm(question, assume=yes)
         assessment = operation.execute(where, plan, Steps(), given)
         for finding in assessment.findings:
             if finding.severity is not Severity.INFO:
@@ -110,11 +113,15 @@ def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_
     start = f"start {begun.container}"
     if begun.override:
         start = f"remove haop's lines from {Path(begun.override.file).name}, start {begun.override.service} as before"
+    deleted = [
+        *(node.name for node in spec.nodes if not node.volume),
+        *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
+    ]
     steps = (
         "make db1 the primary, stop the cluster",
         f"move the data back within {begun.taken.volume}",
         start,
-        f"once it answers, drop haop's roles, delete the volumes of {', '.join(n.name for n in spec.nodes[1:])}"
+        f"once it answers, drop haop's roles, delete the cluster's other volumes: {', '.join(deleted)}"
         + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
         f"rename the folder {where.name}",
     )
@@ -137,8 +144,6 @@ def _name(plan: "Adoption | Record") -> str:
 
 def _described(plan: "Adoption") -> list[str]:
     """The plan as text."""
-    from haop.adoption.override import copy_of
-
     old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
     place = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
     move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
@@ -160,9 +165,7 @@ def _described(plan: "Adoption") -> list[str]:
     ]
     if override:
         file = Path(override.file).name
-        how = (
-            f"new file {file}" if override.is_new else f"appended to {file} (a copy stays in {copy_of(override).name})"
-        )
+        how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
         lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
     if spec.parameters:
         carried = ", ".join(f"{key} = {value}" for key, value in spec.parameters.items())
@@ -191,7 +194,7 @@ def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str
     document: dict[str, Any] = {
         "schema": "haop.adopt/1", "container": _name(plan), "folder": str(where), "done": done,
         "volume": asdict(plan.taken), "undo": plan.undo,
-        "override": {"file": plan.override.file, "new": plan.override.is_new, "text": plan.override.text}
+        "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
         if plan.override else None,
     }  # fmt: skip
     if isinstance(plan, Adoption):

@@ -207,11 +207,13 @@ class Foreign:
         """Give the data directory of a primary that was shut down its former place and settings, without these slots.
 
         Raises:
-            HaopError: it is not such a one.
+            Refused: it is not such a one.
+            HaopError: it failed; call it again.
         """
         code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
         if code:
-            raise HaopError(f"cannot give back {taken.volume}: {output}")
+            kind = Refused if code in {3, 4} else HaopError
+            raise kind(f"cannot give back {taken.volume}: {output}", hint="run it again: haop adopt --undo")
 
     def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; its exit code and last lines."""

@@ -17,7 +17,7 @@ from haop.waiting import wait_until
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"
 IDENTITY = "io.haop.id"
-GUEST = "io.haop.guest"  # templates/endpoint/service.yaml.j2 sets it
+GUEST, _ADOPTED = "io.haop.guest", "io.haop.adopted"  # see templates/endpoint/
 # Docker's states of a container that is being removed, or could not be removed.
 _REMOVAL_STATES = {"removing", "dead"}
 _REMOVAL_SECONDS = 30.0
@@ -122,7 +122,8 @@ class Lookup:
         labels = [f"{GUEST}={self.project}"] if is_guest else [f"{_PROJECT}={self.project}", f"{_SERVICE}={service}"]
         listed = self.client.containers(all=True, filters={"label": [*labels, lasting]})
         if is_guest:
-            listed = listed[:1]  # the newest: Compose creates the next one before it removes the last
+            own = [each for each in listed if each["Labels"].get(_ADOPTED) == each["Labels"].get(_PROJECT)]
+            listed = own[:1]  # the newest: Compose creates the next one before it removes the last
         else:
             self._check(listed)
         if len(listed) > 1:

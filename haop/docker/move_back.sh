@@ -6,7 +6,7 @@ cd /volume
 if [ -s "$AFTER/PG_VERSION" ] && [ -e "$AFTER.adopted.conf" ]; then
     state=$(LC_ALL=C pg_controldata -D "$AFTER" | sed -n 's/^Database cluster state: *//p')
     if [ "$state" != 'shut down' ] || [ -e "$AFTER/standby.signal" ] || [ -e "$AFTER.fence" ]; then
-        echo "its data are not those of a primary that was shut down cleanly (state: ${state:-unknown})"
+        echo "db1 is not a primary that was shut down cleanly (state: ${state:-unknown})"
         exit 3
     fi
     for slot in $SLOTS; do rm -rf "$AFTER/pg_replslot/$slot"; done  # they would keep all WAL for ever

@@ -53,7 +53,7 @@ def await_primary(cluster: Cluster) -> None:
 def accept_older_timeline(cluster: Cluster) -> None:
     """For after haop has made sure that there is only one primary."""
     for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
-        _tell(cluster, name, "forget")
+        _run_command(cluster, name, "forget")
 
 
 @contextmanager
@@ -62,13 +62,13 @@ def waiting_clients(cluster: Cluster, note: Note) -> Iterator[Note]:
 
     def tell(event: str, node: str) -> None:
         if event == "stopping":
-            _tell(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
+            _run_command(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
         note(event, node)
 
     try:
         yield tell
     except BaseException:  # the primary may not have been stopped
-        _tell(cluster, PrimaryEndpoint.name, "resume")
+        _run_command(cluster, PrimaryEndpoint.name, "resume")
         raise
 
 
@@ -76,7 +76,7 @@ def _is_running(cluster: Cluster, name: str) -> bool:
     return name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING
 
 
-def _tell(cluster: Cluster, name: str, *arguments: str) -> None:
+def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
     try:
         if _is_running(cluster, name) and isinstance(cluster.runtime, Repeatable):
             cluster.runtime.run_script(cluster.services()[name], *arguments)

@@ -31,7 +31,13 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             yield Finding(
                 code="endpoint-refused", severity=Severity.ERROR, node=name,
                 message=f"the endpoint does not lead to the primary: {why}",
-                hint=f"give it what it needs: haop up; see why: haop logs --node {name}",
+                hint=f"repair it: haop up; see why: haop logs --node {name}",
+            )  # fmt: skip
+        if (service := cluster.project.spec.sidecars[name].guest_of) and not why and _is_outdated(cluster):
+            yield Finding(
+                code="restart-needed", severity=Severity.INFO,
+                message=f"not yet in effect: the settings or the script of the endpoint, which runs as {service}",
+                hint=f"haop up; then in the folder of your Compose file: docker compose up --detach {service}",
             )  # fmt: skip
         if at := _last_restart(cluster, name):
             yield Finding(
@@ -52,6 +58,16 @@ def problem(cluster: Cluster) -> str | None:
     except HaopError as error:
         return one_line(error.message.rpartition("failed: ")[2])
     return "it leads to a standby" if in_recovery.strip() != "f" else None
+
+
+def _is_outdated(cluster: Cluster) -> bool:
+    """Of a container that haop does not create."""
+    assert isinstance(cluster.runtime, Repeatable)
+    service = cluster.services()[PrimaryEndpoint.name]
+    wanted = f"{service.environment['HAOP_SCRIPT']} {service.environment['HAOP_ALLOW']}"
+    with suppress(HaopError):
+        return cluster.runtime.run_script(service, "settings").split() != wanted.split()
+    return False
 
 
 def _last_restart(cluster: Cluster, name: str) -> datetime | None:

@@ -99,6 +99,7 @@ class OldServer:
     settings: Mapping[str, str]
     rules: tuple[str, ...]
     lax: bool  # pg_hba.conf lets clients of other machines in without a password, or with MD5
+    restricts: bool = False  # it admits other machines only as some roles, to some databases, or with TLS
     hba_file: str = ""
     trusting: tuple[tuple[int, str], ...] = ()  # its lines that ask other machines for no password: number, text
     sources: tuple[str, ...] = ()  # the addresses that its lines for other machines admit
@@ -180,7 +181,7 @@ class Override:
     project: ComposeProject  # with that file among its own
     service: str
     file: str
-    is_new: bool  # else the lines are appended to a file of the user
+    copy: str | None  # of a file of the user, to which the lines are appended; None: the file is new
     text: str
 
 

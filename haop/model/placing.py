@@ -52,7 +52,7 @@ def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[
     ):
         if place in taken:
             raise SpecError("endpoint.port", f"{place[1]} is already the port of etcd on {place[0]}")
-        taken[place] = "the proxy"
+        taken[place] = "the endpoint"
     for home, sidecar in sidecars:
         for port in range(sidecar.port, sidecar.port + sidecar.ports if sidecar.port else 0):
             if other := taken.get((home, port)):

@@ -41,6 +41,9 @@ def successor(old: Cluster, folder: Path, wishes: Wishes) -> Project:
     """
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
+    if old.project.spec.guests:
+        hint = "first remove its database service from its Compose files, and [endpoint] from haop.toml"
+        raise Refused("the application uses the endpoint of this machine, which would lead nowhere", hint=hint)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
     if (folder / CONFIG).exists():

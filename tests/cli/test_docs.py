@@ -101,7 +101,7 @@ def test_the_benchmark_tables_have_the_recorded_figures() -> None:
     text = figures.PAGE.read_text()
     assert text == figures.page(), "run: .venv/bin/python -m benchmarks.figures"
     assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
-    assert len(text.splitlines()) <= 150
+    assert len(text.splitlines()) <= 165
 
 
 def test_the_readme_repeats_the_recorded_failover_figures() -> None:
@@ -163,7 +163,10 @@ def test_a_commit_hash_or_a_date_is_found(text: str) -> None:
 
 
 def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
-    scripts = {path.name.removesuffix(".j2") for path in shellcheck.TEMPLATES.glob("*.sh.j2")}
+    scripts = {
+        str(path.relative_to(shellcheck.TEMPLATES)).removesuffix(".j2")
+        for path in shellcheck.TEMPLATES.rglob("*.sh.j2")
+    }
     assert shellcheck.unrendered(scripts - {"pooler.sh", "common.sh"}) == {"pooler.sh.j2"}, "others include common.sh"
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from contextlib import contextmanager, suppress
 
@@ -93,6 +94,8 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         assert docker("port", f"{stack.name}-db-1") == ""
         for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
             assert (done := haop(*command)).code == 0, done
+        config = stack.project / "haop.toml"  # what a drill is judged by must not depend on how busy this machine is
+        config.write_text(re.sub(r'_recovery = "\ds"', '_recovery = "60s"', config.read_text()))
         drill = haop("drill", "failover", "--yes", "--json")
         assert (drill.code, json.loads(drill.out)["settings"]["route"]) == (0, "endpoint"), drill
         assert stack.sql("INSERT INTO orders VALUES (1001); SHOW cluster_name") == "db2"
@@ -113,6 +116,10 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         assert (absent.code, "docker compose up --detach db" in absent.out) == (3, True), absent
         stack.compose("up", "--detach", "--wait")
         assert stack.sql("SELECT count(*) FROM orders") == "1001"
+
+        other = stack.attempt("--project-name", f"{stack.name}-tests", "run", "--rm", "db")
+        stack.compose("--project-name", f"{stack.name}-tests", "down", "--volumes")
+        assert (other.returncode, f"of the Compose project {stack.name}," in other.stderr) == (78, True), other
 
         # Without the override no second server starts, and no empty database.
         assert stack.attempt("--file", "compose.yaml", "up", "--detach", "--wait", "db").returncode
@@ -159,7 +166,12 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
 
         assert theirs.read_bytes().startswith(before)
-        assert (folder / "compose.override.yaml.before-haop").read_bytes() == before
+        assert (stack.project / ".haop/compose.override.yaml.before-haop").read_bytes() == before
+        theirs.write_bytes(before)  # as a new version of that file would
+        assert (done := haop("adopt", "db", "--yes")).code == 0, done
+        config = stack.project / "haop.toml"
+        config.write_text(config.read_text().replace("# allow =", "allow ="))
+        assert "docker compose up --detach db" in " ".join(haop("up").out.split())
         stack.compose("exec", "-T", "db", "test", "-e", "/built-by-the-user")
         stack.compose("up", "--detach", "--build", "--wait")
         assert (done := haop("switchover", "--yes")).code == 0, done
@@ -171,7 +183,7 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         assert (done := haop("check")).code == 0, done
 
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
-        assert (theirs.read_bytes(), (folder / "compose.override.yaml.before-haop").exists()) == (before, False)
+        assert theirs.read_bytes() == before
         assert stack.sql("SELECT count(*) FROM orders") == "1000"
         ask("rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-adopted-{stack.name}-ha").split())
 

@@ -150,13 +150,25 @@ def test_everything_that_a_session_can_do_works(shop):
 
 
 def test_sessions_stay_if_only_the_endpoints_own_is_ended(shop):
-    own = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop endpoint'"
+    own = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop_endpoint'"
     primary = support.primary_of(shop)
     with writing(shop) as writers:
         ended = set(support.sql(shop, primary, own))
         support.sql(shop, primary, own.replace("pid", "pg_terminate_backend(pid)"))
         wait_until(lambda: len(set(support.sql(shop, primary, own)) - ended) == 2, deadline=30, waiting_for="new ones")
     assert [writer.broken + writer.refused for writer in writers] == [[]] * 4
+
+
+def test_a_warning_at_each_login_does_not_close_it(shop):
+    """As that of a changed collation; a setting that a role may not have gives one, too."""
+    primary, role = support.primary_of(shop), shop.secrets.monitor_user
+    own = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'haop_endpoint'"
+    support.sql(shop, primary, f"ALTER ROLE {role} SET default_text_search_config = 'pg_catalog.missing'")
+    try:
+        assert support.sql(shop, primary, own)
+        await_reached(shop, primary)
+    finally:
+        support.sql(shop, primary, f"ALTER ROLE {role} RESET default_text_search_config")
 
 
 def test_reads_have_a_standby_while_one_streams(shop):

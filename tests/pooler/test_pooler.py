@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 import psycopg
@@ -156,13 +157,20 @@ def test_the_timer_of_an_earlier_pause_ends_no_later_one(shop: Cluster) -> None:
     """It outlives a pooler that is killed."""
     first, *_ = Pooled.of(shop)
     assert not first.runtime.run_script(first.service, "hold", "30", "600").strip()
-    try:
-        first.runtime.run_script(first.service, "expire", "0")
-        with pytest.raises(psycopg.errors.ConnectionTimeout):
-            connect(make_conninfo(through(shop), connect_timeout=2)).close()
-    finally:
-        first.resume()
-    connect(through(shop)).close()
+
+    def ask() -> None:
+        with connect(through(shop)) as link:
+            link.execute("SELECT 1")
+
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            first.runtime.run_script(first.service, "expire", "0")
+            asking = pool.submit(ask)
+            with pytest.raises(TimeoutError):
+                asking.result(2)
+        finally:
+            first.resume()
+        asking.result()
 
 
 def test_more_connections_make_a_larger_pool_and_cost_no_client_an_error(runtime: str) -> None:

@@ -166,11 +166,12 @@ def test_who_gets_which_password(
         ({}, {"trusting": ((128, "host all all all trust"),)}, ["shop"], "trust"),
         ({}, {}, ["shop"], "unknown-password"),
         ({"mounts": (Mount("a" * 64, SERVER.data, anonymous=True),)}, {}, [], "unnamed-volume"),
-        ({"host_network": True}, {}, [], "host-network"),
+        ({"is_public": True}, {"restricts": True}, [], "hba-restricts"),
     ],
 )
 def test_what_would_break_an_unchanged_application(container, server, unknown, code):
     assert in_place(OLD, SERVER, []) == []
+    assert [each.code for each in in_place(OLD, SERVER, [], "bridge")] == ["network-mode"]
     assert [each.code for each in in_place(replace(OLD, **container), replace(SERVER, **server), unknown)] == [code]
 
 

@@ -38,6 +38,12 @@ SELECT json_build_object(
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'
             AND NOT (type = 'host' AND database = '{all}' AND user_name = '{all}' AND address = 'all'
                 AND auth_method = 'scram-sha-256')),
+    'restricts', (SELECT coalesce(bool_or(auth_method NOT IN ('trust', 'password', 'md5', 'scram-sha-256')), false)
+            OR NOT coalesce(bool_and(EXISTS (SELECT FROM pg_hba_file_rules AS wide
+                WHERE (wide.type, wide.database, wide.user_name) = ('host', '{all}', '{all}') AND (wide.address = 'all'
+                    OR (wide.address, wide.netmask) IS NOT DISTINCT FROM (rule.address, rule.netmask)))), true)
+        FROM pg_hba_file_rules AS rule
+        WHERE type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
     'hba_file', current_setting('hba_file'),
     'trusting', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
             type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method))
