@@ -96,14 +96,12 @@ def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool)
     """Print the status of a cluster that was started, and how an application connects."""
     from haop.cli.console import OUT
     from haop.operations import dsn
-    from haop.sidecars.pooler import poolers
 
     show(cluster, assessment, as_json=as_json)
     if not as_json:
-        address = dsn.through_pooler if poolers(cluster.project.spec.sidecars) else dsn.target
-        target = address(cluster, read=False, network=False, show_password=False)
         OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
-        OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
+        for target in dsn.offered(cluster):
+            OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
 
 
 def consent(*, yes: bool) -> "Callable[[Sequence[str]], bool]":

@@ -15,8 +15,8 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from haop.model.dsn import Target
     from haop.operations.cluster import Cluster
-    from haop.operations.dsn import Target
 
 _PSQL_OPTIONS = "haop.psql_options"
 # psql shows no SQLSTATE, so the texts of insufficient_privilege are all there is; only a hint depends on them.
@@ -147,8 +147,14 @@ def _open_as_same_user(ctx: typer.Context) -> "Cluster":
 def dsn(
     ctx: typer.Context,
     form: Annotated[
-        Literal["libpq", "django", "sqlalchemy", "jdbc", "npgsql", "go", "env"],
-        typer.Option("--format", help="Driver; env: variables for a shell or an env_file."),
+        Literal[
+            "libpq", "django", "sqlalchemy", "asyncpg", "jdbc", "npgsql", "go", "go-pq", "node", "node-postgres",
+            "prisma", "rails", "pdo", "env",
+        ],
+        typer.Option(
+            "--format",
+            help="Driver. go: pgx; go-pq: lib/pq; node: postgres.js; env: variables for a shell or an env_file.",
+        ),
     ] = "libpq",
     read: Annotated[bool, typer.Option("--read", help="For reading: prefer a standby.")] = False,
     origin: Annotated[
@@ -156,33 +162,33 @@ def dsn(
         typer.Option("--from", help="Where clients run. host: this machine; network: the stack's own network."),
     ] = "host",
     route: Annotated[
-        Literal["direct", "pooler"], typer.Option(help="pooler: through PgBouncer, see [pooler] in haop.toml.")
+        Literal["direct", "endpoint", "pooler"],
+        typer.Option(help="direct: all nodes; endpoint: one address, see [endpoint] in haop.toml; pooler: PgBouncer."),
     ] = "direct",
     show_password: Annotated[bool, typer.Option("--show-password", help="Include the password.")] = False,
     as_json: JsonOption = False,
-) -> None:
+) -> None:  # fmt: skip
     """Print the connection string for an application.
 
-    It contains all nodes, so that the application follows a failover without a proxy. The user is the owner of the
-    application's database. Without --show-password, drivers read the password from PGPASSWORD or the file in PGPASSFILE
-    (Django: from DATABASE_PASSWORD).
+    By default it contains all nodes, and the driver finds the primary. node-postgres, Prisma and lib/pq take only one
+    host: they need --route endpoint, whose one address always leads to the primary.
 
-    For asyncpg, use the variables of --format env. It does not support these URIs: it sends connect_timeout to the
-    server, which rejects it.
+    The user is the owner of the application's database. Without --show-password, most drivers read the password from
+    PGPASSWORD or the file in PGPASSFILE (Django: from DATABASE_PASSWORD).
 
     \b
     Examples:
       haop dsn --format jdbc --from network
+      haop dsn --format node-postgres --route endpoint
       psql "$(haop dsn)"
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
     from haop.cli.console import ERR, print_json
-    from haop.operations import dsn as operation
+    from haop.model.dsn import FORMATS
+    from haop.operations.dsn import ROUTES
 
-    cluster, network = open_cluster(ctx), origin == "network"
-    address = operation.through_pooler if route == "pooler" else operation.target
-    target = address(cluster, read=read, network=network, show_password=show_password)
-    text = operation.FORMATS[form](target)
+    target = ROUTES[route](open_cluster(ctx), read=read, network=origin == "network", show_password=show_password)
+    text = FORMATS[form](target)
     if as_json:
         print_json({
             "schema": "haop.dsn/1", "format": form, "dsn": text, "user": target.user, "database": target.database,
@@ -196,13 +202,10 @@ def dsn(
 
 
 def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
+    from haop.model.dsn import remarks
+
     if target.password is None:
         yield "the password is DATABASE_PASSWORD in .env; to include it: --show-password"
-    if not target.ca:  # another process can take the port of a stopped node, and ask for the password
-        if form in {"jdbc", "npgsql", "go"}:
-            yield "without TLS, this driver sends its password to any process that takes the port of a stopped node"
-        else:
-            yield ("require_auth protects the password from a process that takes the port of a stopped node; it needs "
-                   "libpq 16 or newer")  # fmt: skip
+    yield from remarks(target, form)
     if target.ca and origin == "network":
         yield f"haop's services have the certificate at {target.ca}; in other containers, mount .haop/tls/ca.crt there"

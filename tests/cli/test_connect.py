@@ -180,7 +180,7 @@ def test_pg_dump_of_a_standby_with_the_password_in_a_passfile(haop: Haop, folder
     assert asked.stdout == "t\n"
 
 
-FORMATS = ("libpq", "django", "sqlalchemy", "jdbc", "npgsql", "go", "env")
+FORMATS = ("libpq", "django", "sqlalchemy", "jdbc", "npgsql", "go", "env", "asyncpg", "node", "rails")
 
 
 @pytest.mark.parametrize("form", FORMATS)
@@ -195,6 +195,13 @@ def test_the_password_is_hidden_unless_it_is_asked_for(haop: Haop, shop: Cluster
     assert all(str(shop.project.spec.node(node).port) in done.out for node in ("db1", "db2"))
     assert re.search(r"p(@|%40)ss", dsn(haop, "--format", form))
     assert haop("-q", "-C", "shop", "dsn", "--format", form).err == ""
+
+
+def test_a_route_that_cannot_work_is_refused_with_what_to_do(haop: Haop, shop: Cluster) -> None:
+    for options, hint in ((("--format", "prisma"), "--route endpoint"), (("--route", "endpoint"), "[endpoint]")):
+        done = haop("-C", "shop", "dsn", *options)
+        assert (done.code, done.out) == (2, "")
+        assert hint in done.err
 
 
 def test_processes_have_no_network_of_their_own(haop: Haop, shop: Cluster) -> None:

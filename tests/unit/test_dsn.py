@@ -3,15 +3,19 @@
 import ast
 import re
 import shlex
+from dataclasses import replace
 from typing import Any
 from urllib.parse import parse_qsl, unquote, unquote_plus, urlsplit
 
 import pytest
+import yaml
 from hypothesis import given
 from hypothesis import strategies as st
+from psycopg.conninfo import conninfo_to_dict
 
+from haop.errors import Refused
+from haop.model import dsn
 from haop.model.endpoint import Endpoint
-from haop.operations import dsn
 
 HOSTS = (Endpoint("db1", 5432), Endpoint("db2", 5433))
 
@@ -27,6 +31,8 @@ def to(password: str | None = None, *, read: bool = False, ca: str | None = "/ru
     ("django", '"target_session_attrs": "read-write"', '"target_session_attrs": "prefer-standby"'),
     ("jdbc", "targetServerType=primary", "targetServerType=preferSecondary"),
     ("npgsql", "Target Session Attributes=read-write", "Target Session Attributes=prefer-standby"),
+    ("node", "target_session_attrs=primary", "target_session_attrs=prefer-standby"),
+    ("rails", 'target_session_attrs: "read-write"', 'target_session_attrs: "prefer-standby"'),
     ("env", "PGTARGETSESSIONATTRS=read-write", "PGTARGETSESSIONATTRS=prefer-standby"),
 ])  # fmt: skip
 def test_each_asks_for_the_primary_or_prefers_a_standby_and_gives_up_soon(form: str, write: str, read: str) -> None:
@@ -66,8 +72,8 @@ def test_django_without_the_password_takes_it_from_the_environment(monkeypatch: 
 @given(st.text(st.characters(exclude_characters="\n\r\0:\\", exclude_categories=["Cs"]), min_size=1))
 def test_any_password_is_read_back_as_it_is(password: str) -> None:
     told = to(password)
-    for form in ("libpq", "go", "sqlalchemy"):
-        assert unquote(urlsplit(dsn.FORMATS[form](told)).password or "") == password
+    for form in ("libpq", "go", "sqlalchemy", "asyncpg", "node", "node-postgres", "prisma", "go-pq"):
+        assert unquote(urlsplit(dsn.FORMATS[form](one_host(told))).password or "") == password
     # Java's URLDecoder reads "+" as a space.
     words = dict(part.split("=") for part in dsn.jdbc(told).partition("?")[2].split("&"))
     assert unquote_plus(words["password"]) == password
@@ -76,6 +82,54 @@ def test_any_password_is_read_back_as_it_is(password: str) -> None:
     assert django["default"]["PASSWORD"] == password
     assert f"PGPASSWORD={password}" in shlex.split(dsn.env(told))
     assert net(dsn.npgsql(told))["Password"] == password
+    assert yaml.safe_load(dsn.rails(told))["production"]["password"] == password
+    assert "<%" not in dsn.rails(told)
+    assert pdo(dsn.pdo(to(password.replace(";", ","))))["password"] == password.replace(";", ",")
+
+
+def test_pdo_refuses_a_password_that_it_would_change() -> None:
+    with pytest.raises(Refused, match="semicolon in the value of password"):
+        dsn.pdo(to("a;b"))
+
+
+@pytest.mark.parametrize("form", ["node-postgres", "prisma", "go-pq"])
+def test_a_driver_of_one_host_is_sent_to_the_endpoint(form: str) -> None:
+    with pytest.raises(Refused) as refused:
+        dsn.FORMATS[form](to())
+    assert refused.value.hint == "add --route endpoint"
+
+
+@pytest.mark.parametrize("form", dsn.FORMATS)
+@pytest.mark.parametrize("route", ["endpoint", "pooler"])
+def test_behind_one_address_no_driver_asks_for_a_role(form: str, route: dsn.Route) -> None:
+    """The address of reads leads to the primary while there is no standby."""
+    assert not re.search(
+        "primary|standby|secondary|read-write", dsn.FORMATS[form](one_host(to(read=True), route)), re.IGNORECASE
+    )
+
+
+def test_the_uri_of_the_endpoint_only_verifies_the_server() -> None:
+    start = "postgresql://owner@db:5432/shop?"
+    assert dsn.libpq(one_host(to(ca="ca.crt"))) == f"{start}sslmode=verify-full&sslrootcert=ca.crt"
+    assert dsn.libpq(one_host(to(ca=None))) == f"{start}require_auth=scram-sha-256"
+
+
+@pytest.mark.parametrize("name", ["My-App.v2", "postgres", "no", "1.5"])
+def test_names_are_read_back_as_they_are(name: str) -> None:
+    named = replace(one_host(to()), database=name, user=name)
+    for found in (conninfo_to_dict(dsn.libpq(named)), pdo(dsn.pdo(named))):
+        assert (found["dbname"], found["user"]) == (name, name)
+    found = yaml.safe_load(dsn.rails(named))["production"]
+    assert (found["database"], found["username"]) == (name, name)
+
+
+def one_host(target: dsn.Target, route: dsn.Route = "endpoint") -> dsn.Target:
+    return replace(target, hosts=(Endpoint("db", 5432),), route=route)
+
+
+def pdo(text: str) -> dict[str, Any]:
+    """PDO passes it to libpq with spaces for semicolons."""
+    return conninfo_to_dict(text.removeprefix("pgsql:").replace(";", " "))
 
 
 def net(text: str) -> dict[str, str]:
