@@ -27,7 +27,7 @@ public class Client {
             try {
                 System.out.println("ok " + attempt(token));
             } catch (SQLException error) {
-                System.out.println("error " + error.toString().replace('\n', ' '));
+                System.out.println("error " + (error + ": " + error.getCause()).replace('\n', ' '));
                 link = null;
             }
         }
