@@ -69,7 +69,7 @@ def tiers(item):
 
 
 def in_slice(root, items):
-    rest = [item.nodeid for item in items if not tiers(item)]
+    rest = [item.nodeid for item in items if not tiers(item) and not item.get_closest_marker("matrix_only")]
     modules = slicing.affected(root, history.changed_files(root), {slicing.module(case) for case in rest})
     return set(slicing.choose(rest, durations.load(), modules, history.commits(root)))
 

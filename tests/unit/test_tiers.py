@@ -25,6 +25,9 @@ def test_promise(runtime, major): pass
 
 def test_rest(): assert pathlib.Path("mended").exists()
 
+@pytest.mark.matrix_only
+def test_large(): pass
+
 @pytest.mark.soak_only
 def test_random(): pass
 """
@@ -93,7 +96,7 @@ def test_markers_decide_the_tier(tmp_path):
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     code, first = ran(tmp_path, "--resume=results.jsonl")
-    assert (code, len(first)) == (1, 8)
+    assert (code, len(first)) == (1, 9)
     (tmp_path / "mended").touch()
     assert ran(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert ran(tmp_path, "--resume=results.jsonl") == (0, [])
