@@ -1,0 +1,14 @@
+#!/bin/sh
+# Installs the wiki at the first start, as its administrator would, and serves it.
+set -eu
+
+if [ ! -e /etc/mediawiki/LocalSettings.php ]; then
+    php /usr/share/mediawiki/maintenance/run.php install --confpath /etc/mediawiki --scriptpath /mediawiki \
+        --dbtype postgres --dbserver "$DB_HOST" --dbname "$DB_NAME" --dbuser "$DB_USER" --dbpass "$DB_PASSWORD" \
+        --pass "$ADMIN_PASSWORD" Wiki Admin
+    cat >> /etc/mediawiki/LocalSettings.php <<'SETTINGS'
+$wgPingback = false;
+$wgRateLimits = [];
+SETTINGS
+fi
+exec apache2ctl -D FOREGROUND

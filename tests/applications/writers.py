@@ -1,0 +1,69 @@
+"""Users who go on writing through an application, and what it answered them."""
+
+import itertools
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from haop.waiting import wait_until
+from tests.applications.clients import FAILURES
+
+WRITERS = 2
+
+
+@dataclass
+class Writes:
+    """Of one writer."""
+
+    acknowledged: list = field(default_factory=list)
+    failures: list = field(default_factory=list)
+
+
+@contextmanager
+def writing(client, occasion, acknowledged):
+    """The application acknowledges writes before the block and after it, and is sent writes all through it.
+
+    The texts that it acknowledged are added to `acknowledged`. No request is left without an answer.
+    """
+    writers, stop = [Writes() for _ in range(WRITERS)], threading.Event()
+    with ThreadPoolExecutor(WRITERS) as pool:
+        jobs = [
+            pool.submit(_write, client, f"During the {occasion} {n}", writes, stop) for n, writes in enumerate(writers)
+        ]
+        try:
+            _await_more(writers, f"writes before the {occasion}")
+            yield
+            _await_more(writers, f"writes after the {occasion}")
+        finally:
+            stop.set()
+            failures = [failure for writes in writers for failure in writes.failures]
+            count = sum(len(writes.acknowledged) for writes in writers)
+            print(f"{occasion}: {count} acknowledged, {len(failures)} failed", dict(Counter(map(repr, failures))))
+            for job in jobs:
+                job.result()
+    assert not [failure for writes in writers for failure in writes.failures if isinstance(failure, TimeoutError)]
+    acknowledged.update(text for writes in writers for text in writes.acknowledged)
+
+
+def _write(client, prefix, writes, stop):
+    for number in itertools.count():
+        text = f"{prefix} {number}"
+        try:
+            client.write(text)
+        except FAILURES as failure:
+            writes.failures.append(failure)
+        else:
+            writes.acknowledged.append(text)
+        if stop.wait(0.05):
+            return
+
+
+def _await_more(writers, what):
+    """Several for each writer: the first may have been sent earlier."""
+    before = [len(writes.acknowledged) for writes in writers]
+    wait_until(
+        lambda: all(len(writes.acknowledged) >= count + 3 for writes, count in zip(writers, before, strict=True)),
+        deadline=90, pause=0.05, waiting_for=what,
+    )  # fmt: skip
