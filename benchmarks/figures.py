@@ -63,16 +63,6 @@ TABLES = {
         {"watcher": "write gap", "alone": "the same, Patroni alone", "redundancy": "every standby streams again"},
         {fault: (f"`{fault}`", _RANGE) for fault in _FAULTS},
     ),
-    "pooler": Table(
-        "median (slowest)",
-        {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},
-        {
-            "switchover-local": ("planned switchover, processes", _POOLED),
-            "kill-local": ("killed primary, processes", _POOLED),
-            "switchover-compose": ("planned switchover, Compose", _POOLED),
-            "kill-compose": ("killed primary, Compose", _POOLED),
-        },
-    ),
     "endpoint": Table(
         "medians",
         {"endpoint": "through the endpoint", "direct": "directly", "pooler": "through PgBouncer"},
@@ -83,6 +73,16 @@ TABLES = {
             "read-8": ("select-only, 8 clients", "{:,.0f}"),
             "write-8": ("default script, 8 clients", "{:,.0f}"),
             "adoption": ("write gap of `haop adopt`, one run each: 15 MB; 1 GB", "{:.1f} s; {:.1f} s"),
+        },
+    ),
+    "pooler": Table(
+        "median (slowest)",
+        {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},
+        {
+            "switchover-local": ("planned switchover, processes", _POOLED),
+            "kill-local": ("killed primary, processes", _POOLED),
+            "switchover-compose": ("planned switchover, Compose", _POOLED),
+            "kill-compose": ("killed primary, Compose", _POOLED),
         },
     ),
     "django": Table(

@@ -37,6 +37,7 @@ from tests.conftest import RUNTIMES, Haop, require_compose
 HAOP = (sys.executable, "-m", "haop")
 ESCAPE = "\x1b"
 SPEC_KEYS = {
+    "endpoint": {"port", "replica_port", "listen", "allow", "enabled"},
     "cluster": {"name", "postgres", "runtime", "engine", "durability", "environment"},
     "database": {"name", "owner", "require_tls"},
     "nodes": {"name", "port"},

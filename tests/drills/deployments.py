@@ -8,8 +8,8 @@ _EVERYWHERE = (
 )  # fmt: skip
 # By runtime; "hosts" is Patroni on one host. These clusters have no backups: `restore` gets one of its own.
 ON_ONE_MACHINE = {
-    "local": (*_EVERYWHERE, "guard-killed"),
-    "compose": (*_EVERYWHERE, "guard-killed", "crash", "partition", "partition-standby"),
+    "local": (*_EVERYWHERE, "endpoint-killed", "guard-killed"),
+    "compose": (*_EVERYWHERE, "endpoint-killed", "guard-killed", "crash", "partition", "partition-standby"),
     "hosts": (*_EVERYWHERE, "crash", "etcd-majority"),
 }
 # What needs several hosts, or does something else there.
@@ -18,7 +18,11 @@ ON_THREE_HOSTS = (
     "partition-standby",
 )  # fmt: skip
 
-_NO_GUARD_NO_BACKUP = {"guard-killed": "no guard is running, or it is paused", "restore": "this cluster has no backups"}
+_NOT_SET_UP = {
+    "endpoint-killed": "this machine has no endpoint",
+    "guard-killed": "no guard is running, or it is paused",
+    "restore": "this cluster has no backups",
+}
 _NO_HOSTS = {
     "etcd-majority": "this cluster has no etcd",
     "etcd-member": "this cluster has no etcd",
@@ -26,24 +30,24 @@ _NO_HOSTS = {
     "partition-one-way": "all nodes are on one machine",
     "partition-peers": "all nodes are on one machine",
 }
-# Of a cluster without a guard and without backups, with the reason.
+# Of a cluster without a guard, an endpoint and backups, with the reason.
 REFUSED = {
     "local": {
-        **_NO_GUARD_NO_BACKUP,
+        **_NOT_SET_UP,
         **_NO_HOSTS,
         "crash": "the local runtime has no restart policy",
         **dict.fromkeys(("partition", "partition-standby"), "the local runtime cannot cut the network of a node"),
     },
-    "compose": {**_NO_GUARD_NO_BACKUP, **_NO_HOSTS},
+    "compose": {**_NOT_SET_UP, **_NO_HOSTS},
     "hosts": {
-        **_NO_GUARD_NO_BACKUP,
+        **_NOT_SET_UP,
         "etcd-member": "etcd has one member; etcd-majority is the drill for that",
         **dict.fromkeys(
             ("host-down", "partition", "partition-one-way", "partition-peers", "partition-standby"),
             "all nodes are on one host",
         ),
     },
-    "three hosts": _NO_GUARD_NO_BACKUP,
+    "three hosts": _NOT_SET_UP,
 }
 
 

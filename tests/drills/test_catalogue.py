@@ -30,7 +30,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
     "null", "standby", "connection-storm", "flapping-replication", "out-of-memory", "slow-network", "partition-clients",
-    "partition-standby", "etcd-majority",
+    "partition-standby", "etcd-majority", "endpoint-killed",
 }  # fmt: skip
 # Clients lose no connection.
 UNNOTICED = {"null", "slow-network", "etcd-majority"}
@@ -40,7 +40,9 @@ UNNOTICED = {"null", "slow-network", "etcd-majority"}
 def shop(runtime: str) -> Iterator[Cluster]:
     """With a guard; every drill leaves it as it was, but for the primary."""
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime=runtime, guard=True, durability="sync")
+        made = support.make_project(
+            folder / "shop", runtime=runtime, guard=True, durability="sync", endpoint=runtime != "hosts"
+        )
         with support.running(made) as cluster:
             yield cluster
 

@@ -214,6 +214,7 @@ def test_the_list_says_what_cannot_be_staged_here_and_why(shop: Cluster, haop: H
         "partition",
         "partition-standby",
         "crash",
+        "endpoint-killed",
         "guard-killed",
         "host-down",
         "etcd-member",

@@ -57,6 +57,12 @@ FAULTS: dict[str, tuple[dict[str, str], int]] = {
     "HaopArchiveFailing": ({'haop_archive_command_failing{node="db1"}': "0x30 1x170"}, 37),
     "HaopCertificateExpiry": ({'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x30 1e6x170"}, 31),
     "HaopCertificateEnds": ({'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x30 1e5x170"}, 31),
+    "HaopEndpointDown": ({'haop_finding{code="addon-down",severity="warning",node="endpoint"}': "_x30 1x170"}, 33),
+    "HaopEndpointRestarted": (
+        {'haop_finding{code="endpoint-restarted",severity="info",node="endpoint"}': "_x30 1x170"},
+        31,
+    ),
+    "HaopWritesToStandby": ({'haop_finding{code="writes-to-standby",severity="warning",node=""}': "_x30 1x170"}, 33),
     "HaopPoolerRefused": ({'haop_finding{code="pooler-refused",severity="error",node="pooler"}': "_x30 1x170"}, 33),
     "HaopConnections": ({'haop_connections{node="db1"}': "50x30 80x170"}, 37),
     "HaopConnectionsFull": ({'haop_connections{node="db1"}': "50x30 96x170"}, 33),
