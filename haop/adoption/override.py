@@ -56,9 +56,14 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
     )  # fmt: skip
 
 
+def default_file(folder: Path) -> Path | None:
+    """The file that a plain `docker compose` reads there."""
+    return next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
+
+
 def _new_file(folder: Path, files: list[Path]) -> Path | None:
     """The override file that a plain `docker compose` would begin to read; None if there is none."""
-    default = next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
+    default = default_file(folder)
     overrides = [(folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES]
     env = folder / ".env"
     names_files = "COMPOSE_FILE" in os.environ or (env.is_file() and _NAMES_FILES.search(env.read_bytes()))

@@ -46,6 +46,11 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
         old = docker.find(word, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
         in_place = is_here and word == old.service and not directory
+        if word == old.service != old.name and not (is_here or directory) and override.default_file(base):
+            raise Refused(
+                f"this folder's Compose project has no container of {word}; {old.name} belongs to another one",
+                hint=f"start it: docker compose up --detach; for the other one: haop adopt {old.name} DIR",
+            )
         name = wishes.name or (name_from(directory.resolve()) if directory else _name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Self
 
 from haop import state_file
+from haop.errors import Refused
 from haop.model.adoption import Account, Adoption, ComposeProject, Override, Taken
 from haop.project import STATE
 
@@ -60,6 +61,20 @@ class Record:
         """The restart policy that the old container had."""
         found = re.search(r"--restart=(\S+)", " ".join(self.undo))
         return found[1] if found else "no"
+
+
+def require_settled(folder: Path) -> None:
+    """Refuse while the data are not the cluster's: another command's hints would lead to a standby with old data.
+
+    Raises:
+        Refused: an adoption in place, or its undoing, was interrupted.
+    """
+    found = Record.read(folder)
+    if found and found.released:
+        raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
+    if found and found.override and not found.moved:
+        hint = f"complete it: haop adopt {found.override.service}; or give it up: haop adopt --undo"
+        raise Refused("the adoption was interrupted before the cluster got the data", hint=hint)
 
 
 def path(folder: Path) -> Path:

@@ -12,7 +12,7 @@ from haop.control.audit import audited
 from haop.docker import application
 from haop.docker.foreign import Foreign, foreign
 from haop.engines.base import ignored
-from haop.errors import HaopError, Refused
+from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.adoption import OldContainer, OldServer, Taken
 from haop.model.spec import node_image
 from haop.operations import down, switchover, up
@@ -89,6 +89,8 @@ def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
             own = cluster.secrets
             made = next((account.name for account in begun.accounts if account.made), None)
             docker.drop_roles(old, (own.replication_user, own.rewind_user, own.monitor_user, READER), made)
+            if begun.override:
+                docker.remove_volume(f"{begun.override.project.name}_haop-empty")
             if cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, say=lambda _: None)
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
@@ -111,7 +113,10 @@ def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
     if lines := begun.override:
         override.remove(lines)
         files = [file for file in lines.project.files if Path(file).exists()]
-        application.start(replace(lines.project, files=files), lines.service)
+        try:
+            application.start(replace(lines.project, files=files), lines.service)
+        except CommandFailed as error:
+            raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
     else:
         docker.start(begun.id, begun.restart)
 

@@ -102,10 +102,15 @@ def adopt(
 
 
 def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop import project
     from haop.adoption import undo
     from haop.cli.console import ERR, OUT, print_json
     from haop.cli.steps import Steps
 
+    try:
+        project.find(folder(ctx))
+    except Refused as error:
+        raise Refused(f"nothing to undo: no adopted cluster in {folder(ctx).resolve()}") from error
     cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
     begun, where, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
     if word and word not in {begun.container, begun.taken.volume, begun.override and begun.override.service}:

@@ -59,6 +59,10 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
 
     project = load_project(ctx)
     moved.require_here(project, changing or str(ctx.info_name))
+    if project.spec.adopted and ctx.info_name not in {"adopt", "down", "logs", "events"}:
+        from haop.adoption.record import require_settled
+
+        require_settled(project.root)
     if changing:
         ctx.with_resource(lock.held(project, changing))
         if not guarded:

@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 import docker
-from docker.errors import NotFound
+from docker.errors import APIError, NotFound
 
 from haop.docker.engine import connect, translated
 from haop.docker.execution import run_inside
@@ -58,7 +58,8 @@ class Foreign:
         if len(found) != 1:
             names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
             if found:
-                raise Refused(f"several containers match '{word}': {names}", hint="give the name of one: docker ps")
+                hint = "for a service, change to the folder of its (first) Compose file; else name one container"
+                raise Refused(f"several containers match '{word}': {names}", hint=hint)
             hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
             raise Refused(f"there is no container '{word}'", hint=hint)
         with translated(f"inspect {word}"):
@@ -108,7 +109,7 @@ class Foreign:
         try:
             answer = json.loads(self._sql(old, query, {"PGOPTIONS": "-c search_path=pg_catalog"}))
         except HaopError as error:
-            hint = "haop runs `psql` inside the container: check that it can connect there"
+            hint = "is that the service of the database? haop runs `psql` inside it: check that it can connect there"
             raise Refused(f"{old.name}: {error.message}", hint=hint) from error
         data = answer["data"]
         disk = self._shell(
@@ -162,6 +163,11 @@ class Foreign:
             ]
         lines += [f'DROP ROLE "{superuser}";'] if superuser else []
         self._sql(old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own)} | _OPTIONS)
+
+    def remove_volume(self, name: str) -> None:
+        """Remove a volume, unless it is missing or in use."""
+        with suppress(APIError):
+            self._client.remove_volume(name)
 
     def checkpoint(self, old: OldContainer) -> None:
         """Write what has changed, while clients still work: the shutdown then has little left to write."""

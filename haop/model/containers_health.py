@@ -66,7 +66,7 @@ def _addons(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[F
             )
             hint = f"see why it stopped: {log}; start it: haop up"
             if guest := spec.sidecars[name].guest_of:
-                hint = f"in the folder of the application's Compose file: docker compose up --detach {guest}"
+                hint = f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}"
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
             yield Finding(

@@ -161,7 +161,7 @@ class Table:
         """A list of strings; empty if missing."""
         value = self._take(name, [], "a list of strings")
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-            raise SpecError(self.key(name), 'expected a list of strings such as ["python", "app.py"]')
+            raise SpecError(self.key(name), 'expected a list of strings such as ["one", "two"]')
         return tuple(value)
 
     def duration(self, name: str, default: float) -> float:

@@ -115,8 +115,8 @@ def explained(error: HaopError, images: Sequence[str]) -> HaopError:
 def _check_port(containers: "Containers", name: str, port: int) -> None:
     """Refuse a port that another container publishes or a process listens on."""
     found = containers.inspect(name)
-    if found and found["State"]["Running"]:
-        bound = [b["HostPort"] for ports in (found["HostConfig"]["PortBindings"] or {}).values() for b in ports or []]
+    bindings = (found["HostConfig"]["PortBindings"] or {}) if found and found["State"]["Running"] else {}
+    if bound := [each["HostPort"] for ports in bindings.values() for each in ports or []]:
         if str(port) not in bound:
             raise Refused(
                 f"{name} runs on port {', '.join(bound)}; haop.toml says {port}",

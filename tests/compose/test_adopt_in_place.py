@@ -10,6 +10,7 @@ import psycopg
 
 from haop.docker import application
 from haop.errors import HaopError
+from haop.process import run
 from tests import support
 from tests.compose.stacks import ask, docker, loaded
 from tests.compose.test_adopt import require_image
@@ -170,7 +171,11 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         theirs.write_bytes(before)  # as a new version of that file would
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
         config = stack.project / "haop.toml"
-        config.write_text(config.read_text().replace("# allow =", "allow ="))
+        config.write_text(
+            config.read_text()
+            .replace("# allow =", "allow =")
+            .replace("replica_port = 0", f"replica_port = {support.free_ports(1)}")
+        )
         assert "docker compose up --detach db" in " ".join(haop("up").out.split())
         stack.compose("exec", "-T", "db", "test", "-e", "/built-by-the-user")
         stack.compose("up", "--detach", "--build", "--wait")
@@ -182,6 +187,10 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         assert haop("psql", "-c", "SELECT FROM orders").code == 0
         assert (done := haop("check")).code == 0, done
 
+        with monkeypatch.context() as patch:
+            patch.setattr(application, "start", lambda *_: run(("false",)))
+            assert haop("adopt", "--undo", "--yes").code == 1
+        assert ((done := haop("up")).code, "haop adopt --undo" in done.err) == (2, True), done
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
         assert theirs.read_bytes() == before
         assert stack.sql("SELECT count(*) FROM orders") == "1000"
@@ -194,6 +203,9 @@ def test_trust_is_refused_with_the_lines_to_change(haop, folder):
         refused = stack.adopt(haop)
         assert (refused.code, "(host all all all trust)" in refused.err) == (2, True), refused
         assert sorted(folder.iterdir()) == [stack.file]
+        (folder / "staging").mkdir()
+        (folder / "staging/compose.yaml").write_text("services: {db: {image: 'postgres:15'}}")
+        assert haop("-C", "staging", "adopt", "db", "--dry-run").code == 2, "the db of another folder is not meant"
         edit = " ".join(refused.err.split()).partition("then replace trust: ")[2].partition("; in your")[0]
         stack.sql("ALTER ROLE postgres PASSWORD 'secret'")
         subprocess.run(("sh", "-ec", edit), cwd=folder, check=True, stdin=subprocess.DEVNULL)

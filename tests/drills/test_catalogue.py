@@ -130,6 +130,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
 
 
 def test_a_guarded_failover_has_its_phases_from_the_guard(shop: Cluster) -> None:
+    support.await_health(shop)  # the drill before may have ended before the guard made a standby synchronous again
     report = DrillRun(shop, find("kill"), Quiet()).run()
     told = [(event.event, event.source) for event in report.events]
     by_guard = ["failure detected", "fenced", "promoted"]

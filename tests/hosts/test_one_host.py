@@ -174,8 +174,8 @@ def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_change
 
 def test_a_proxy_leads_to_the_primary_and_ends_the_sessions_of_a_former_one(haop: Haop, shop: Cluster) -> None:
     root, config = str(shop.project.root), shop.project.root / "haop.toml"
-    before, port = config.read_text(), support.free_ports(1)
-    config.write_text(re.sub(r"# proxy = \d+", f"proxy = {port}", before))
+    before, port = config.read_text(), support.free_ports(2)
+    config.write_text(before.replace("\n[patroni]\n", f"\n[patroni]\nproxy = {port}\n"))  # its former name
     done = haop("-C", root, "up", "--yes")
     assert done.code == 0, done.err
     place = {"host": "127.0.0.1", "port": port, "autocommit": True}
@@ -198,6 +198,11 @@ def test_a_proxy_leads_to_the_primary_and_ends_the_sessions_of_a_former_one(haop
             kept.execute("SELECT pg_sleep(20)")
     wait_until(lambda: succeeds(reached), deadline=20, waiting_for="the proxy to find the new primary")
     assert reached() == support.primary_of(shop) != old
+    config.write_text(f"{before}\n[endpoint]\nport = {port}\n")
+    assert (done := haop("-C", root, "up", "--yes")).code == 0, done.err
+    wait_until(lambda: succeeds(reached), deadline=20, waiting_for="the endpoint to listen")
+    with psycopg.connect(**{**target, "port": port + 1}) as link:
+        assert link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,)
     config.write_text(before)
     assert haop("-C", root, "up", "--yes").code == 0
     assert len(containers(shop)) == 5, "it is removed"
