@@ -23,6 +23,8 @@ from tests.pooler.support import await_writes, clients, pooler_table
 
 _LOADS = {"read-1": ("-S", "-c", "1"), "read-8": ("-S", "-c", "8", "-j", "2"), "write-8": ("-c", "8", "-j", "2")}
 _SCALES = (1, 65)  # of pgbench: 15 MB and 1 GB
+# Instead of the small ones of the tests, with which a write load measures a checkpoint every two seconds.
+_USUAL = {"max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
 _MOST_ADDED_SECONDS = 0.05
 
 
@@ -30,7 +32,8 @@ def main() -> None:
     """Measure and print."""
     for runtime in ("local", "compose"):
         with support.folder() as folder:
-            root = support.make_project(folder / "shop", runtime=runtime, guard=True, endpoint=True).project.root
+            made = support.make_project(folder / "shop", runtime=runtime, guard=True, endpoint=True, parameters=_USUAL)
+            root = made.project.root
             if runtime == "local":
                 (root / "haop.toml").write_text((root / "haop.toml").read_text() + pooler_table(runtime))
             with support.running(Cluster.of(load(root))) as shop:
@@ -81,6 +84,7 @@ def throughput(shop: Cluster) -> None:
     for row, words in _LOADS.items():
         found = defaultdict(list)
         for side, place in [*ways.items()] * 3:
+            support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # each begins with the same work ahead
             rate = re.search(r"tps = ([\d.]+)", pgbench(place, login, "-n", "-T", "5", *words, major=spec.postgres))
             assert rate
             found[side].append(float(rate[1]))
