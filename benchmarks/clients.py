@@ -87,7 +87,8 @@ class Client:
         return outcome
 
     def _connect(self) -> Link:
-        link = Link.connect(self._conninfo, autocommit=True)
+        # Of any other name, `haop status` reports the writes to a standby, which are on purpose.
+        link = Link.connect(self._conninfo, autocommit=True, application_name="haop benchmark")
         link.prepare_threshold = None
         link.deadline = LONG_SECONDS if self._kind == "kept" else DEADLINE_SECONDS
         return link

@@ -14,6 +14,7 @@ from haop.postgres.connection import Login
 from haop.waiting import wait_until
 from tests import support
 
+PROBE = "haop test"  # it writes to standbys on purpose, which `haop status` reports of any other name
 _PACE, _DEADLINE = 0.01, 1.0
 
 
@@ -31,7 +32,7 @@ class Client:
         while not until.wait(_PACE):
             number, begun = next(self.numbers), time.monotonic()
             try:
-                link = link or psycopg.connect(self.conninfo, autocommit=True)
+                link = link or psycopg.connect(self.conninfo, autocommit=True, application_name=PROBE)
                 with cut_off(link):
                     link.execute("INSERT INTO ledger VALUES (%s)", [number])
                 self.acknowledged[number] = begun

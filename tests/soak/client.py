@@ -105,6 +105,7 @@ def main(role: str, path: str) -> None:
     def to(names: list[str], kind: type[Link], session: str = "any") -> Callable[[], Link]:
         hosts, numbers = ",".join("127.0.0.1" for _ in names), ",".join(str(ports[name]) for name in names)
         parameters = {**told["login"], "host": hosts, "port": numbers, "target_session_attrs": session}
+        parameters = {**parameters, "application_name": "haop test"}  # else its writes to standbys are a finding
         return lambda: kind.connect(**parameters, autocommit=True, connect_timeout=2, gssencmode="disable")
 
     threads: list[threading.Thread] = []
