@@ -40,7 +40,7 @@ def test_the_tour_runs_as_printed_and_leaves_nothing_running(folder: Path, runti
         assert done.returncode == 0, done.stdout + done.stderr
         for told in (f"runtime {runtime}: ", "shop is healthy", "PASSED", "writes failed for"):
             assert told in done.stdout
-        for told in (r"drill failover kill db1 +done", r"stopped (redis, )?db2, db1"):
+        for told in (r"drill failover kill db1 +done", r"stopped (redis, endpoint-replica, endpoint, )?db2, db1"):
             assert re.search(told, done.stdout), told
         assert load(folder / "shop").spec.runtime == runtime
         assert not support.processes_in(folder)

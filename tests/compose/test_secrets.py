@@ -68,7 +68,10 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
         of_each(lambda c, name: stacks.docker("top", stacks.container(c, name), "-eo", "pid,args")),
         "redis-server",
     ),
-    "stack": (lambda c: "\n".join(path.read_text() for path in c.project.stack.iterdir()), "services:"),
+    "stack": (
+        lambda c: "\n".join(path.read_text() for path in c.project.stack.rglob("*") if path.is_file()),
+        "services:",
+    ),
     "image": (
         of_each(lambda c, name: stacks.docker("history", "--no-trunc", stacks.inspect(c, name)["Image"])),
         "ENTRYPOINT",
