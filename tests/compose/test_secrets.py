@@ -103,7 +103,7 @@ def test_the_folder_of_secrets_is_closed(shop: Cluster) -> None:
     folders = [path for path in secrets.iterdir() if path.is_dir()]
     for folder in (secrets, *folders):
         assert folder.stat().st_mode & 0o777 == 0o700, folder
-    assert {path.name for path in folders} == {"db1", "db2", "redis"}
+    assert {path.name for path in folders} == {"db1", "db2", "endpoint", "endpoint-replica", "redis"}  # of init
     (remembered,) = (path for path in secrets.iterdir() if path not in folders)
     assert (remembered.name, remembered.stat().st_mode & 0o777) == ("superuser_password", 0o600)
 

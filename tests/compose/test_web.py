@@ -123,7 +123,7 @@ def test_whole_urls_in_the_environment_work_and_are_named(folder: Path, haop: Ha
         told = haop("-C", "shop", "status", "--json")
         assert told.code == 0, "good to know, and no more"
         assert "secrets-in-environment" in {finding["code"] for finding in json.loads(told.out)["findings"]}
-        stack = "".join(path.read_text() for path in cluster.project.stack.iterdir())
+        stack = "".join(path.read_text() for path in cluster.project.stack.rglob("*") if path.is_file())
         assert own.database_password not in stack
 
 

@@ -300,7 +300,7 @@ def test_an_application_that_keeps_writing_to_a_standby_is_a_finding(shop):
         switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
 
 
-def test_it_is_added_to_a_running_cluster_and_knows_a_later_node_without_a_restart(folder, runtime, major):
+def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, major):
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as first:
         config = first.project.root / "haop.toml"
         config.write_text(f"{config.read_text()}\n{support.endpoint_table(runtime)}")

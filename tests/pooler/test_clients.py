@@ -61,7 +61,7 @@ def value(link, statement):
 
 
 @pytest.mark.parametrize("database", [OTHER, "postgres"])
-def test_it_serves_every_database(shop, database):
+def test_the_pooler_serves_every_database(shop, database):
     with connect(address(shop, dbname=database)) as link:
         assert value(link, "SELECT current_database()") == database
     with pytest.raises(psycopg.OperationalError, match="authentication failed"):
@@ -74,7 +74,7 @@ def test_a_missing_database_is_named(shop):
 
 
 @pytest.mark.parametrize("database", ["shop", OTHER])
-def test_it_follows_the_changes_of_a_role(shop, database):
+def test_the_pooler_applies_role_changes(shop, database):
     first, second = (address(shop, dbname=database, user="New-role.1", password=each) for each in ("first", "second"))
     administer(shop, """CREATE ROLE "New-role.1" LOGIN PASSWORD 'first'""")
     try:

@@ -169,7 +169,7 @@ def test_who_gets_which_password(
         ({"is_public": True}, {"restricts": True}, [], "hba-restricts"),
     ],
 )
-def test_what_would_break_an_unchanged_application(container, server, unknown, code):
+def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
     assert in_place(OLD, SERVER, []) == []
     assert [each.code for each in in_place(OLD, SERVER, [], "bridge")] == ["network-mode"]
     assert [each.code for each in in_place(replace(OLD, **container), replace(SERVER, **server), unknown)] == [code]
