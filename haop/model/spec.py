@@ -300,8 +300,6 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
         check_places(spec.places, spec.nodes, hosts)
         if not spec.require_tls:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
-        if spec.compose.init_scripts:
-            raise SpecError("compose.init_scripts", 'only with runtime = "compose"; run them with haop psql')
     if spec.runtime != "compose" and spec.adopted:
         raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
     if spec.places:

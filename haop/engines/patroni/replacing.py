@@ -7,10 +7,10 @@ from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
 from haop.control import moved
-from haop.engines.patroni import services as parts
 from haop.engines.patroni import shared_settings, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
+from haop.engines.patroni.dynamic import standby_of
 from haop.errors import HaopError, Refused
 from haop.model.containers import layout
 from haop.model.endpoint import Endpoint
@@ -70,7 +70,7 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
         wait_until(lambda: voting.has_majority(nodes), deadline=_ETCD_SECONDS, pause=0.1,
                    waiting_for="a majority of etcd's members")  # fmt: skip
     if (source := moved.source(nodes.project)) and shared_settings.read(nodes):
-        shared_settings.change(nodes, parts.standby_of(source))
+        shared_settings.change(nodes, standby_of(source))
     converging.start(Kind.NODE)
 
 
@@ -144,7 +144,7 @@ def seal(nodes: PatroniNodes) -> None:
 
     A node that Patroni was just about to promote is demoted within its next loops.
     """
-    shared_settings.change(nodes, parts.standby_of(_NOBODY))
+    shared_settings.change(nodes, standby_of(_NOBODY))
     assert nodes.spec.places
     sealed_at, loops = SYSTEM_CLOCK.monotonic(), 2 * PACES[nodes.spec.places.pace].loop_wait
 

@@ -8,8 +8,8 @@ from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
 from haop.docker.apart import run_apart
-from haop.engines.patroni import services as parts
 from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.dynamic import dynamic
 from haop.errors import HaopError
 from haop.model.containers import layout
 from haop.model.service import State
@@ -65,7 +65,7 @@ def complete(nodes: PatroniNodes) -> None:
     # No node makes a new cluster, and who has these data becomes the primary.
     etcd.put(members, tls, _key(nodes, "initialize"), plan["system"])
     if etcd.read(members, tls, _key(nodes, "config")) is None:
-        etcd.write(members, tls, _key(nodes, "config"), parts.dynamic(nodes.spec))
+        etcd.write(members, tls, _key(nodes, "config"), dynamic(nodes.spec))
     for name in (*_REMEMBERED, "restoring"):
         etcd.delete(members, tls, _key(nodes, name))
 

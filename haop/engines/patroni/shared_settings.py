@@ -5,9 +5,9 @@ from contextlib import suppress
 from typing import Any
 
 from haop.control.audit import record
-from haop.engines.patroni import services as parts
 from haop.engines.patroni import voting
 from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.dynamic import dynamic
 from haop.errors import DeadlineExceeded, Refused
 from haop.patroni import etcd
 from haop.postgres import settings
@@ -51,7 +51,7 @@ def require_unsealed(nodes: PatroniNodes) -> None:
 
 def converge(nodes: PatroniNodes, primary: str) -> None:
     """Make it what haop.toml asks for, and wait until every Patroni that answers has told its server."""
-    wanted, current = parts.dynamic(nodes.spec), nodes.ask(primary, "/config").body
+    wanted, current = dynamic(nodes.spec), nodes.ask(primary, "/config").body
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}
         if "slots" in document:  # a change names what is to be removed
