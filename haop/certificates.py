@@ -61,6 +61,19 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
     return path.read_text(encoding="utf-8"), key_path.read_text(encoding="utf-8")
 
 
+def issue_nameless(folder: Path, client: str) -> None:
+    """Write the certificate and key of a client, if they are missing. It names no address, so it is valid from any."""
+    path, key_path, issuer = folder / f"{client}.crt", folder / f"{client}.key", _read(folder / "ca.crt")
+    if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _current(_read(path), issuer)):
+        issuer_key = _read_key(folder / "ca.key")
+        builder = (
+            _builder(_name(client), issuer.subject, _new_key(key_path), issuer_key)
+            .add_extension(_usage(of_authority=False), critical=True)
+            .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
+        )
+        _write(path, builder.sign(issuer_key, hashes.SHA256()))
+
+
 def end(content: bytes) -> datetime:
     """When a certificate (DER) ends.
 

@@ -7,7 +7,7 @@ import typer
 from haop.cli import healing, targets
 from haop.cli.options import JsonOption, YesOption, confirm, node_argument, open_cluster
 from haop.cli.setup import warn_of_git
-from haop.cli.targets import AcceptLossOption, LineOption, LsnOption, NameOption, TimeOption
+from haop.cli.targets import LineOption, LsnOption, NameOption, TimeOption
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -17,6 +17,10 @@ if TYPE_CHECKING:
     from haop.operations.status import Assessment
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
+_ACCEPT_LOSS = (
+    "With --from-backup: restore what comes before damaged or missing WAL. Over several hosts: start although a host "
+    "that does not answer may have later data."
+)
 
 
 def register(app: typer.Typer) -> None:
@@ -40,7 +44,7 @@ def up(
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
     line: LineOption = None,
-    accept_loss: AcceptLossOption = False,
+    accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -58,7 +62,7 @@ def up(
     Examples:
       haop up
       haop up --yes           also restart nodes, one after the other, if a setting requires it
-      haop up --prune         after removing a node from haop.toml
+      haop up --prune         after removing a node or a host from haop.toml
       haop up --from-backup   after the loss of all nodes
       haop up --from-backup --to-time "2026-01-31 12:00"
     """
@@ -68,10 +72,12 @@ def up(
     from haop.operations.up import up as operation
 
     request = targets.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
-    if not from_backup and (to_time or to_name or to_lsn or line or accept_loss):
-        hint = "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore"
-        raise Refused("a target, --line and --accept-loss are options of --from-backup", hint=hint)
+    hint = "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore"
+    if not from_backup and (to_time or to_name or to_lsn or line):
+        raise Refused("a target and --line are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up")
+    if accept_loss and not (from_backup or cluster.project.spec.places):
+        raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
         warn_of_git(cluster.project)
     if not yes:
@@ -86,7 +92,7 @@ def up(
 
         recovery, origin = begin(cluster, request, Steps())
         targets.print_result(recovery, as_json=as_json)
-    assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune)
+    assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune, accept_loss=accept_loss)
     if origin and (problem := origin.fetch_rest()):
         warn(problem, "they are still there: haop backup list --offsite")
     show_started(cluster, assessment, as_json=as_json)

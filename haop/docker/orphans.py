@@ -22,6 +22,13 @@ def find(containers: Containers, project: str) -> set[str]:
     return {c["Labels"][_SERVICE] for c in listed} | {name for name in names if containers.volume_exists(name)}
 
 
+def volumes(containers: Containers) -> frozenset[tuple[str, str]]:
+    """The volumes of this cluster, each with the time of its creation."""
+    with translated("list volumes"):
+        found = containers.client.volumes(filters={"label": f"io.haop.id={containers.identity}"})["Volumes"] or []
+    return frozenset((volume["Name"], volume["CreatedAt"]) for volume in found)
+
+
 def former_name(containers: Containers, identity: str, project: str) -> str | None:
     """The former project name of this cluster's volumes, if its name in `haop.toml` was changed; else None."""
     with translated("list volumes"):

@@ -1,6 +1,6 @@
 """What haop asks of a replication engine: streaming replication, or an HA manager."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import datetime
@@ -146,6 +146,20 @@ class Engine(Protocol):
         Raises:
             DeadlineExceeded: a standby has not.
         """
+
+
+@runtime_checkable
+class Distributed(Protocol):
+    """An engine whose nodes are on hosts that come, go and may not answer."""
+
+    def rearrangement(self) -> Move[Sequence[str], None]:
+        """What must happen before the hosts get new files. Its plan has a line for each step that clients notice."""
+
+    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
+        """As `Engine.converge`; with `accept_loss`, also if a node that cannot start may have later data."""
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        """Note where the cluster is deployed; with `forget_silent`, without removed hosts that do not answer."""
 
 
 @runtime_checkable

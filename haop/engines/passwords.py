@@ -1,5 +1,6 @@
 """A changed password of the superuser: haop sets it with the previous one, which it remembers."""
 
+from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 
@@ -38,6 +39,14 @@ def restore_access(nodes: Nodes) -> bool:
             except ConnectionFailed:
                 continue
     return False
+
+
+def previous(nodes: Nodes, node: Unreachable) -> str | None:
+    """The former password of the superuser that a node accepts; None if it accepts none that haop remembers."""
+    for password in _known_passwords(nodes.project):
+        with suppress(ConnectionFailed), connected(node.endpoint, replace(nodes.accounts.admin, password=password)):
+            return password
+    return None
 
 
 def remember(project: Project, secrets: Secrets) -> None:

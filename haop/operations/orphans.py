@@ -6,6 +6,7 @@ from functools import partial
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role
+from haop.model.service import State
 from haop.model.spec import slot_of
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
@@ -25,6 +26,8 @@ def find(cluster: Cluster) -> Sequence[str]:
     """
     orphans = cluster.runtime.orphans()
     nodes = [name for name in orphans if name not in registry.names()]
+    if cluster.engine.promotes_itself:  # one that is stopped has no leader's key for long
+        nodes = [name for name in nodes if cluster.runtime.state(name).state is not State.STOPPED]
     if primary := next((name for name in nodes if _is_primary(cluster, name)), None):
         raise Refused(f"{primary} is the primary, but is not in haop.toml", hint=_hint(primary))
     if nodes and not any(_is_primary(cluster, node.name) for node in cluster.project.spec.nodes):

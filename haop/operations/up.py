@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TypeAlias
 
 from haop.backup import folder as repository_folder
@@ -10,6 +11,7 @@ from haop.backup.recovery import discard_unplaced
 from haop.control import guard_hold, guarding, intent
 from haop.control.audit import audited
 from haop.endpoint import control as endpoint
+from haop.engines.base import Distributed, ignored
 from haop.errors import HaopError, Refused
 from haop.model.health import lost
 from haop.model.service import Service, State
@@ -37,23 +39,31 @@ def refuse(_plan: Sequence[str]) -> bool:
     return False
 
 
-def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune: bool = False) -> status.Assessment:
+def up(
+    cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune: bool = False, accept_loss: bool = False
+) -> status.Assessment:
     """Start, clone or rejoin what is not running, apply `haop.toml` and `.env`, and verify replication.
 
     Args:
         cluster: the cluster.
         progress: reports each step.
         consent: called before a running service is restarted or removed; what it refuses becomes a finding.
-        prune: whether to remove left, which are no longer in `haop.toml`.
+        prune: whether to remove the nodes and services that are no longer in `haop.toml`.
+        accept_loss: over hosts, whether to start although a node that cannot be read may have later data.
 
     Raises:
         Refused: a condition is not met; nothing was started.
         NoPrimary: no node may start as the primary, or two did.
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
-    left = orphans.find(cluster)
-    if prune and left and not consent(orphans.removal_plan(cluster, left)):
-        raise Refused("not confirmed", hint="to confirm: --yes; to keep these nodes: haop up without --prune")
+    engine = cluster.engine
+    rearrangement = engine.rearrangement() if isinstance(engine, Distributed) else None
+    moves = rearrangement.plan if rearrangement else ()
+    left = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
+    removals = orphans.removal_plan(cluster, left) if prune else ()
+    if (moves or removals) and not consent((*moves, *removals)):
+        keep = "; to keep these nodes: haop up without --prune" if removals else ""
+        raise Refused("not confirmed", hint=f"to confirm: --yes{keep}")
     if problem := lost({node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}):
         raise Refused(problem[0], hint=problem[1])
     _end_intruders(cluster)
@@ -62,19 +72,23 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
     endpoint.check(cluster)
     cluster.runtime.check(cluster.settings())
     services = cluster.services()
-    cluster.engine.check(services)
+    engine.check(services)
+    if rearrangement:
+        rearrangement.run(progress, ignored)
     render.write(cluster.project, cluster.stack())
     outdated = cluster.runtime.create(services, progress.step)
     repository_folder.check_on_host(cluster)
     orphans.silence(cluster, left)
     with audited(cluster.project, "up") as outcome, full_disk.reported(cluster):
-        outcome.detail = _converge(cluster, services, progress)
+        outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
         if intent.read(cluster.project):
             with progress.step("clean up after the interrupted command"):
                 heal.finish(cluster)
         if prune and left:
             orphans.remove(cluster, left, progress)
             outcome.detail += f"; removed {', '.join(left)}"
+        if isinstance(engine, Distributed):
+            engine.record_hosts(forget_silent=prune)
         watch(cluster, progress)
         endpoint.await_primary(cluster)
         pooler.prepare(cluster)
@@ -89,18 +103,20 @@ def up(cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
-def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> str:
+def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
     """Once more if a node has ended meanwhile: a command that was killed may have told it to stop just before."""
     running = [node.name for node in cluster.project.spec.nodes if _is(cluster, node.name, State.RUNNING)]
+    engine = cluster.engine
+    once = partial(engine.converge, accept_loss=accept_loss) if isinstance(engine, Distributed) else engine.converge
     try:
-        done = cluster.engine.converge(services, progress)
+        done = once(services, progress)
     except HaopError:
         if not any(_is(cluster, name, State.STOPPED) for name in running):
             raise
     else:
         if not any(_is(cluster, name, State.STOPPED) for name in running):
             return done
-    return cluster.engine.converge(services, progress)
+    return once(services, progress)
 
 
 def _is(cluster: Cluster, node: str, state: State) -> bool:

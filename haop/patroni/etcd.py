@@ -4,7 +4,6 @@ import json
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +11,8 @@ from haop.errors import ConnectionFailed
 from haop.model.endpoint import Endpoint
 from haop.model.examined import VoterSeen
 from haop.patroni import rest
-from haop.waiting import wait_until
 
-_ADD_SECONDS = 60.0
+_SILENT: set[Endpoint] = set()  # asked last: a host that is off costs a timeout for each request
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 
 
@@ -31,12 +29,14 @@ def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str
         ConnectionFailed: none does.
     """
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
-    for member in members:
+    for member in sorted(members, key=lambda member: member in _SILENT):
         try:
             answer = rest.ask(member, tls, f"/v3/{what}", method="POST", document=document)
         except ConnectionFailed as error:
             silent = error
+            _SILENT.add(member)
             continue
+        _SILENT.discard(member)
         if answer.accepted and isinstance(answer.body, dict):
             return answer.body
         refused.append(ConnectionFailed(f"etcd on {member}: {answer.body}"))
@@ -54,6 +54,29 @@ def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[st
     put(members, tls, key, json.dumps(document))
 
 
+def below(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
+    """The texts whose keys begin with a prefix that ends in a slash, by the rest of their keys."""
+    found = ask(members, tls, "kv/range", {"key": _coded(prefix), "range_end": _coded(f"{prefix[:-1]}0")})
+    return {
+        b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
+        for each in found.get("kvs", ())
+    }
+
+
+def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int) -> None:
+    """Write a key that expires after so many seconds, unless it exists."""
+    lease = ask(members, tls, "lease/grant", {"TTL": seconds})["ID"]
+    free = {"key": _coded(key), "target": "VERSION", "result": "EQUAL", "version": 0}
+    write = {"request_put": {"key": _coded(key), "value": _coded(text), "lease": lease}}
+    ask(members, tls, "kv/txn", {"compare": [free], "success": [write]})
+
+
+def release(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
+    """Delete a key, if it has that text."""
+    same = {"key": _coded(key), "target": "VALUE", "result": "EQUAL", "value": _coded(text)}
+    ask(members, tls, "kv/txn", {"compare": [same], "success": [{"request_delete_range": {"key": _coded(key)}}]})
+
+
 def put(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
     """Replace the text with that key."""
     ask(members, tls, "kv/put", {"key": _coded(key), "value": _coded(text)})
@@ -66,27 +89,6 @@ def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
 
 def _coded(text: str) -> str:
     return b64encode(text.encode()).decode()
-
-
-def replace_member(members: Sequence[Endpoint], tls: Path, address: str) -> set[str]:
-    """Forget the member with that address for its peers, and expect a new one there. Returns all such addresses.
-
-    Raises:
-        ConnectionFailed: etcd has no majority.
-        DeadlineExceeded: it refuses.
-    """
-
-    def add() -> set[str] | None:
-        """A member that has just joined counts as unhealthy for some seconds."""
-        with suppress(ConnectionFailed):
-            present = ask(members, tls, "cluster/member/add", {"peerURLs": [address]})["members"]
-            return {url for member in present for url in member.get("peerURLs", ())}
-        return None
-
-    for member in ask(members, tls, "cluster/member/list", {})["members"]:
-        if address in member.get("peerURLs", ()):
-            ask(members, tls, "cluster/member/remove", {"ID": member["ID"]})
-    return wait_until(add, deadline=_ADD_SECONDS, pause=0.5, waiting_for="etcd to accept a new member")
 
 
 def position(member: Endpoint, tls: Path) -> int:

@@ -41,6 +41,7 @@ def ask(
     method: str = "GET",
     document: Mapping[str, Any] | None = None,
     seconds: float = SECONDS,
+    client: str = "haop",
 ) -> Answer:
     """Send one request.
 
@@ -51,11 +52,12 @@ def ask(
         method: of HTTP.
         document: sent as JSON.
         seconds: how long each step may take.
+        client: the name of the certificate that haop shows.
 
     Raises:
         ConnectionFailed: no answer, or none that its certificate proves.
     """
-    connection = http.client.HTTPSConnection(server.host, server.port, timeout=seconds, context=_context(tls))
+    connection = http.client.HTTPSConnection(server.host, server.port, timeout=seconds, context=_context(tls, client))
     body = None if document is None else json.dumps(document)
     try:
         connection.request(method, path, body, {"Content-Type": "application/json"})
@@ -71,10 +73,10 @@ def ask(
         return Answer(answer.status, text.strip())
 
 
-@lru_cache(maxsize=1)
-def _context(tls: Path) -> ssl.SSLContext:
-    if not (tls / "haop.key").exists():
+@lru_cache(maxsize=2)
+def _context(tls: Path, client: str) -> ssl.SSLContext:
+    if not (tls / f"{client}.key").exists():
         raise ConnectionFailed("nothing was started yet")
     context = ssl.create_default_context(cafile=str(tls / "ca.crt"))
-    context.load_cert_chain(tls / "haop.crt", tls / "haop.key")
+    context.load_cert_chain(tls / f"{client}.crt", tls / f"{client}.key")
     return context

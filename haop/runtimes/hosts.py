@@ -8,7 +8,6 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import datetime
 from functools import partial
-from itertools import chain
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
@@ -16,15 +15,16 @@ from haop.errors import Degraded, HaopError, HostSilent, Refused
 from haop.hosts import reach
 from haop.model.containers import layout
 from haop.model.endpoint import Endpoint
-from haop.model.hosts import EVERY, WATCHER
+from haop.model.hosts import EVERY, VOTER, WATCHER
 from haop.model.placing import ports_on
 from haop.model.service import Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.model.spec import node_image
 from haop.project import Project
-from haop.runtimes import container_logs, container_scripts, container_version, host_faults, shared_files
+from haop.runtimes import container_logs, container_scripts, container_version, deployment, host_faults, shared_files
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.breakable_hosts import BreakableHosts
 from haop.runtimes.host_stack import HostStack, on_each
+from haop.runtimes.strays import Stray, Strays
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -42,6 +42,7 @@ class HostsRuntime(BreakableHosts):
         self._places = self._spec.places
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.hosts}
         self._found = {}
+        self.strays = Strays(project, identity, self._stacks)
 
     @property
     def tls(self) -> bool:
@@ -105,6 +106,7 @@ class HostsRuntime(BreakableHosts):
             # By haop.toml, not by `services`: a caller may name only some.
             sidecars = {name: self._spec.host_of(name) == stack.host.name for name in self._spec.sidecars}
             beside = {**self._places.on(stack.host.name), **sidecars}
+            del beside[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
             for name in (name for name, wanted in beside.items() if not wanted):
                 self._remove(stack, name)
             outdated.extend(stack.create(own, say))
@@ -121,6 +123,10 @@ class HostsRuntime(BreakableHosts):
             on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
             on_each(self._stacks, partial(make, say=say))
         return outdated
+
+    def write_files(self, service: Service) -> None:
+        """Write the files of a service that has a container."""
+        self._stack(service.name).provide(service)
 
     def amend(self, name: str, file: str, change: Callable[[str], str]) -> None:
         """Change a file of a service until the next `create`."""
@@ -149,25 +155,19 @@ class HostsRuntime(BreakableHosts):
         """Nothing: services read their files when the engine tells them to."""
 
     def orphans(self) -> Sequence[str]:
-        """Containers and volumes on the hosts that answer."""
-        from haop.docker import orphans  # noqa: PLC0415 - see above
+        """Containers and volumes on the hosts that answer. A node that a host has had before is `NODE@ADDRESS`."""
+        return sorted(self.name_of(stray) for stray in self.strays.find() if stray.has_data)
 
-        def look(stack: HostStack) -> None:
-            for name in orphans.find(stack.containers, self._spec.name):
-                self._found[name] = stack
-
-        on_each(self._stacks, look)
-        known = {
-            host_faults.FAULT,
-            *(node.name for node in self._spec.nodes),
-            *chain(*map(self._places.on, self._stacks)),
-            *self._spec.sidecars,
-        }
-        return sorted(name for name in self._found if name not in known and not name.endswith("-files"))
+    def name_of(self, stray: Stray) -> str:
+        """The name under which `state`, `stop` and `remove` take it."""
+        is_taken = not stray.has_data or any(node.name == stray.service for node in self._spec.nodes)
+        name = f"{stray.service}@{stray.stack.host.address}" if is_taken else stray.service
+        self._found[name] = stray.stack
+        return name
 
     def remove(self, name: str) -> None:
-        """Remove the container and its volumes, wherever it is."""
-        on_each(self._stacks, lambda stack: self._remove(stack, name))
+        """Remove the container and its volumes."""
+        self._remove(self._stack(name), _service(name))
 
     def _remove(self, stack: HostStack, name: str) -> None:
         from haop.docker import orphans  # noqa: PLC0415 - see above
@@ -177,18 +177,19 @@ class HostsRuntime(BreakableHosts):
 
     def state(self, name: str) -> ServiceState:
         """From its host's engine. `unknown` if the host does not answer, with the reason."""
-        containers = self._stack(name).containers
+        stack, name = self._stack(name), _service(name)
+        containers = stack.containers
         try:
             found = containers.inspect(name)
             if found is None:
                 return ServiceState(State.STOPPED if containers.volume_exists(name) else State.ABSENT)
             # Each host builds the image itself: its name tells from what, its digest only when.
             state, image = found["State"], str(found["Config"]["Image"])
-            is_cut = len(self._stacks) > 1 and host_faults.in_force(self._stack(name))
+            is_cut = len(self._stacks) > 1 and host_faults.in_force(stack)
             reason = container_logs.exit_reason(state)
-            has_data = bool(state["Running"] or reason) or self._has_database(name)
+            has_data = bool(state["Running"] or reason) or self._has_database(stack, name)
         except HostSilent as error:
-            return ServiceState(State.UNKNOWN, remark=self._stack(name).forget(error).message)
+            return ServiceState(State.UNKNOWN, remark=stack.forget(error).message)
         if state["Paused"]:
             return ServiceState(State.PAUSED, image=image)
         if state["Running"] and is_cut:
@@ -200,9 +201,9 @@ class HostsRuntime(BreakableHosts):
             return ServiceState(State.RUNNING, remark=problem, image=image, problem=problem)
         return ServiceState(State.STOPPED if has_data else State.ABSENT, remark=reason, image=image, problem=problem)
 
-    def _has_database(self, name: str) -> bool:
+    def _has_database(self, stack: HostStack, name: str) -> bool:
         """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""
-        stack, version = self._stack(name), PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
+        version = PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
         return name in self._nodes_of(stack) and stack.containers.size(name, version) is not None
 
     def start(self, service: Service) -> None:
@@ -215,9 +216,9 @@ class HostsRuntime(BreakableHosts):
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
         """Send the stop signal, and wait."""
         containers = self._stack(name).containers
-        if (found := containers.inspect(name)) and found["State"]["Running"]:
+        if (found := containers.inspect(_service(name))) and found["State"]["Running"]:
             self.resume(name)
-            containers.stop(name, min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
+            containers.stop(_service(name), min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""
@@ -232,7 +233,7 @@ class HostsRuntime(BreakableHosts):
     def resume(self, name: str) -> None:
         """Unfreeze it."""
         if self.state(name).state is State.PAUSED:
-            self._stack(name).containers.unpause(name)
+            self._stack(name).containers.unpause(_service(name))
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
@@ -266,7 +267,14 @@ class HostsRuntime(BreakableHosts):
             host_faults.end(stack)
             stack.compose.run("down", *(["--volumes"] if volumes else []), say=say)
 
+        for stray in self.strays.find():
+            if volumes:
+                self._remove(stray.stack, stray.service)
+            elif not stray.has_data:
+                self.stop(self.name_of(stray))
         silent = on_each(self._stacks, remove)
+        if volumes and not silent:
+            deployment.write(self._project, deployment.Deployment())
         if silent:
             what = "nothing was deleted" if volumes else "its nodes may still be running"
             raise Degraded(f"{', '.join(silent)} did not answer: {what}", hint="run it again once it answers")
@@ -289,6 +297,16 @@ class HostsRuntime(BreakableHosts):
                 opened.enter_context(reach.lent(host, place))
             yield Endpoint("127.0.0.1", place.port)
 
+    def has_newer_secrets(self) -> bool:
+        """Whether an operator has changed `.env` on another machine."""
+        found: list[shared_files.Shared] = []
+
+        def fetch(stack: HostStack) -> None:
+            found.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))
+
+        on_each(self._stacks, fetch)
+        return shared_files.is_behind(self._project, max(found, key=lambda each: each.version, default=None))
+
     def containers(self, name: str) -> "Containers":
         """Those of the host of that service."""
         return self._stack(name).containers
@@ -298,3 +316,8 @@ class HostsRuntime(BreakableHosts):
             host: {name: service for name, service in services.items() if self._spec.host_of(name) == host}
             for host in self._stacks
         }
+
+
+def _service(name: str) -> str:
+    """The service of a name that `name_of` has given."""
+    return name.partition("@")[0]

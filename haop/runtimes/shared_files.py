@@ -14,6 +14,8 @@ from haop.errors import Refused
 from haop.project import ENV, STATE, Project
 from haop.runtimes.host_stack import FILES, HostStack, packed
 
+BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
+TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"
 _NAMES = (ENV, f"{STATE}/tls/ca.crt", f"{STATE}/tls/ca.key")
 _DOCUMENT = "operator.json"
 _KNOWN = "shared.json"  # what this folder has written or read last
@@ -65,13 +67,18 @@ def settle(project: Project, newest: Shared | None) -> None:
     if newest and newest.files == own:
         _remember(project, newest)
         return
-    if newest and (known is None or (newest.version >= known.version and newest.files != known.files)):
-        raise Refused(
-            f"{ENV} was changed on another machine, and the cluster uses that one",
-            hint=f"take it over: move {ENV} and {STATE}/tls away, then haop join",
-        )
+    if is_behind(project, newest):
+        raise Refused(BEHIND, hint=TAKE_OVER)
     if known is None or known.files != own:
         _remember(project, Shared(known.version + 1 if known else 1, own))
+
+
+def is_behind(project: Project, newest: Shared | None) -> bool:
+    """Whether the hosts have other files than this folder, and it was not this folder that changed."""
+    if not newest or newest.files == _own(project):
+        return False
+    known = _known(project)
+    return known is None or (newest.version >= known.version and newest.files != known.files)
 
 
 def share(stack: HostStack, project: Project, node: str) -> None:

@@ -125,7 +125,20 @@ class Host:
     def lose_data(self) -> None:
         """While it is off: as another machine with the same name, address and images."""
         for name in ("containers", "volumes"):
-            shutil.rmtree(self.folder / "docker" / name)
+            shutil.rmtree(self.folder / "docker" / name, ignore_errors=True)
+
+    @property
+    def is_on(self) -> bool:
+        return self._process is not None
+
+    def renumber(self, number: int) -> None:
+        """While it is off: the same machine gets another address."""
+        self.address = f"{self._network.prefix}.{number}"
+
+    def add_address(self, number: int) -> None:
+        """While it is on: it gets another address, and keeps the former one until it is switched off."""
+        self.renumber(number)
+        self.run("ip", "addr", "add", f"{self.address}/24", "dev", "eth0")
 
     def load(self, images: Sequence[str]) -> None:
         """Give it images of this machine's engine."""
@@ -133,8 +146,12 @@ class Host:
             subprocess.run(("docker", "-H", self.engine, "load", "--quiet"), stdin=saved.stdout, check=True)
 
     def copy(self, other: "Host") -> None:
-        """Take over the disk of a host that is off: four times as fast as loading the images again."""
-        run(("cp", "--archive", str(other.folder), str(self.folder)), timeout=300)
+        """Take over the disk of a host that is off. The layers of its images never change, so they are shared."""
+        shutil.copytree(other.folder, self.folder, symlinks=True, ignore=shutil.ignore_patterns("docker"))
+        (self.folder / "docker").mkdir()
+        for path in (other.folder / "docker").iterdir():
+            link = ("--link",) if path.name == "overlay2" else ()
+            run(("cp", "--archive", *link, str(path), str(self.folder / "docker")), timeout=300)
 
 
 @contextmanager
@@ -153,7 +170,7 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
         for name in ("id", "host_key"):
             run(("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / name)))
         key = (folder / "host_key.pub").read_text()
-        (folder / "known_hosts").write_text("".join(f"{host.address} {key}" for host in made))
+        (folder / "known_hosts").write_text(f"{network.prefix}.* {key}")
         ssh.write_text(
             f"Host {network.prefix}.*\n  IdentityFile {folder}/id\n  GlobalKnownHostsFile {folder}/known_hosts\n"
         )

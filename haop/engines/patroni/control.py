@@ -1,7 +1,7 @@
 """What haop asks of Patroni: its members, and changes that it then carries out by itself."""
 
 import platform
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -12,12 +12,14 @@ from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.endpoint import Endpoint
+from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus
 from haop.patroni import rest
 from haop.patroni.rest import Answer
 from haop.patroni.shared_lock import SharedLock
 from haop.project import actor
+from haop.runtimes.hosts import HostsRuntime
 from haop.waiting import wait_until
 
 _CHANGE_SECONDS = 60.0
@@ -28,14 +30,20 @@ class PatroniNodes(Nodes):
 
     lock: SharedLock | None = None  # of the command in progress
 
-    def services(self) -> Mapping[str, Service]:
-        """The members of etcd, then the nodes."""
+    @property
+    def hosts(self) -> HostsRuntime:
+        """The runtime."""
+        assert isinstance(self.runtime, HostsRuntime), "Patroni runs on hosts"
+        return self.runtime
+
+    def services(self, *, new: bool = False) -> Mapping[str, Service]:
+        """The members of etcd, then the nodes; with `new`, as they start when there is no database yet."""
         from haop import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         tls = self.project.tls
         certificates.authority(tls, self.spec.name)
         certificates.issue(tls, "haop", "127.0.0.1")
-        return services.services(self.spec, self.secrets, tls, moved.source(self.project))
+        return services.services(self.spec, self.secrets, tls, moved.source(self.project), new=new)
 
     def voters(self) -> list[Endpoint]:
         """Where the members of etcd answer, in the order of haop.toml."""
@@ -43,13 +51,24 @@ class PatroniNodes(Nodes):
         assert places
         return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters]
 
+    def key(self, name: str = "") -> str:
+        """The key in etcd with that name."""
+        return f"/haop/{self.spec.name}/{name}"
+
+    def role_on_disk(self, name: str) -> Role | None:
+        """Primary, if its Patroni says so: that needs no password. Otherwise only a majority knows."""
+        with suppress(ConnectionFailed):
+            if any(node.name == name for node in self.spec.nodes) and self.ask(name, "/primary").accepted:
+                return Role.PRIMARY
+        return None
+
     def shared_lock(self, command: str) -> SharedLock:
         """The lock in etcd, for one command."""
         record = {
             "command": command, "actor": actor(), "machine": platform.node(), "since": SYSTEM_CLOCK.now().isoformat(),
             "place": self._place(),
         }  # fmt: skip
-        return SharedLock(self.voters(), self.project.tls, f"/haop/{self.spec.name}/command", record)
+        return SharedLock(self.voters(), self.project.tls, self.key("command"), record)
 
     def _place(self) -> str:
         """What only this folder on this machine has, since it was switched on."""
@@ -125,11 +144,19 @@ class PatroniNodes(Nodes):
         with suppress(ConnectionFailed):
             self.ask(node, "/config", method="PATCH", document={"nothing": None})
 
-    def await_streaming(self, nodes: frozenset[str], deadline: float, *, hurry: bool = False) -> ClusterStatus:
+    def await_streaming(
+        self,
+        nodes: frozenset[str],
+        deadline: float,
+        *,
+        hurry: bool = False,
+        meanwhile: Callable[[ClusterStatus], None] | None = None,
+    ) -> ClusterStatus:
         """Wait until these nodes stream from the primary, and one may replace it; Patroni makes them follow.
 
         A standby tells etcd its state, the primary makes its slot and names it as synchronous, each at the next look:
         with `hurry` they look all the time. Not in a drill, which measures what Patroni does by itself.
+        `meanwhile` gets each status that is not there yet.
 
         Raises:
             HaopError: one of them has ended, or does not stream within `deadline` seconds.
@@ -143,6 +170,8 @@ class PatroniNodes(Nodes):
             well = all(status.streams(name) or status.replay_hold(name) for name in nodes)
             if well and not self.lacks_candidate(status):
                 return status
+            if meanwhile:
+                meanwhile(status)
             for node in status.reachable if hurry else ():
                 self.look_now(node.name)
             return None

@@ -1,84 +1,113 @@
 """Bring a Patroni cluster up from any state, and verify its replication."""
 
+import json
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from datetime import timedelta
 
+from haop.clock import SYSTEM_CLOCK
+from haop.control import guard_hold
+from haop.control.audit import record
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import last_primary, restoring, shared_settings, shutdown, voting
+from haop.engines.patroni import electing, etcd_start, membership, restoring, shared_settings, shutdown, stored
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import DeadlineExceeded, HaopError, NoPrimary
+from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.model.refusing import FULL, no_primary_error
 from haop.model.service import Kind, Service, State
-from haop.model.status import Unreachable
+from haop.model.status import ClusterStatus, Unreachable
+from haop.patroni import etcd
 from haop.postgres import settings
 from haop.progress import Progress
-from haop.runtimes.base import Machines
+from haop.sidecars import registry
 from haop.waiting import wait_until
 
-_ETCD_SECONDS, _LEADER_SECONDS, _REFUSED_SECONDS = 60.0, 300.0, 15.0
-_FIRST_SECONDS = 30.0
+_REFUSED_SECONDS = 15.0
+_STALE_SECONDS = 5.0  # a standby that refuses haop for longer does not get the new passwords by replication
+# No stop of all nodes takes longer. A primary that runs after that serves: another operator may have started it.
+_STOPPING = timedelta(minutes=15)
 
 
 class Converging:
     """One `haop up`. Hosts that do not answer are left out; `haop status` reports them."""
 
-    def __init__(self, nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> None:
+    def __init__(
+        self, nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False
+    ) -> None:
         self._nodes = nodes
         self._services = services
         self._progress = progress
-        self._refused_at = 0.0
+        self._accept_loss = accept_loss
+        self._refused_at: dict[str, float] = {}
+        self._reloaded: set[str] = set()
+        self._restarted: set[str] = set()
 
     def run(self) -> str:
         """Start what does not run, set up the primary, verify. Returns what was done."""
-        if isinstance(self._nodes.runtime, Machines):
-            self._nodes.runtime.mend()
-        returning = voting.blank(self._nodes)
-        voters = self.start_etcd(but=returning)
-        voting.readmit(self._nodes, self._services, sorted(returning), self._progress)
-        if self._nodes.lock and not self._nodes.lock.acquire():
-            raise HaopError("etcd has lost its majority again", hint="haop status; on each host: docker logs")
-        shared_settings.require_unsealed(self._nodes)
-        restoring.complete(self._nodes)
-        first = self._start_last_primary()
-        shutdown.allow_promotion(self._nodes)
-        started = (*first, *self.start(Kind.NODE))
-        with self._progress.step("wait for a primary"):
-            wait_until(self.primary, deadline=_LEADER_SECONDS, pause=0.1, waiting_for="Patroni to choose a primary",
-                       hint="haop logs")  # fmt: skip
+        nodes = self._nodes
+        nodes.hosts.mend()
+        started = self.start_etcd()
+        shared_settings.require_unsealed(nodes)
+        self._require_unpaused()
+        self._stop_strays()
+        restoring.complete(nodes)
+        self._complete_down()
+        election = electing.Election(nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss)
+        election.run()
+        shutdown.allow_promotion(nodes)
         with self._progress.step("set up roles, settings and the database"):
             self.set_up()
+        started = (*started, *election.started, *self.start(Kind.NODE))
         self.verify()
-        return f"started {', '.join((*voters, *started))}" if voters or started else "everything was running"
+        return f"started {', '.join(dict.fromkeys(started))}" if started else "everything was running"
 
-    def start_etcd(self, but: Collection[str] = ()) -> tuple[str, ...]:
-        """Start what does not run beside the nodes, until etcd has a majority. Returns what was started."""
-        started = self.start(Kind.SIDECAR, but=but)
-        with self._progress.step("wait for etcd"):
-            wait_until(
-                lambda: voting.has_majority(self._nodes),
-                deadline=_ETCD_SECONDS,
-                pause=0.1,
-                waiting_for="a majority of etcd's members",
-                hint="haop status; on its host: docker logs",
-            )
-        return started
+    def start_etcd(self) -> tuple[str, ...]:
+        """Start etcd with the members of haop.toml, then what else runs beside the nodes. Returns what was started."""
+        nodes = self._nodes
+        started = etcd_start.start(nodes, self._services, self._progress)
+        if nodes.lock:
+            wait_until(nodes.lock.acquire, deadline=_REFUSED_SECONDS, pause=0.2, waiting_for="the lock in etcd",
+                       hint="haop status, then haop logs")  # fmt: skip
+        started += membership.converge(nodes, self._services, self._progress)
+        for stray in nodes.hosts.strays.find():
+            if not stray.has_data:
+                nodes.runtime.remove(nodes.hosts.name_of(stray))
+        return (*started, *self.start(Kind.SIDECAR))
 
-    def _start_last_primary(self) -> tuple[str, ...]:
-        """If nobody is primary, first start who was it last. Where that one fails, Patroni chooses among the others."""
-        if not (name := last_primary.due(self._nodes)):
-            return ()
-        with self._progress.step(f"start {name}, the last primary"), suppress(DeadlineExceeded, NoPrimary):
-            self._start(name)
-            wait_until(self.primary, deadline=_FIRST_SECONDS, pause=0.1, waiting_for=f"{name} to be primary again")
-        return (name,)
+    def _require_unpaused(self) -> None:
+        """A paused Patroni starts no server and promotes nobody."""
+        if shared_settings.is_paused(self._nodes):
+            observed = self._nodes.observe()
+            if not observed.primary or any(_is_stopped(node.service.state) for node in observed.nodes):
+                raise Refused("Patroni is paused, so it starts no server", hint="haop guard resume, then haop up")
 
-    def start(self, kind: Kind, but: Collection[str] = ()) -> tuple[str, ...]:
-        """Start the services of that kind that do not run, at the same time; returns them."""
-        names = [name for name, service in self._services.items() if service.kind is kind and name not in but]
-        as_they_are = {State.RUNNING, State.UNKNOWN}
-        due = tuple(name for name in names if self._nodes.runtime.state(name).state not in as_they_are)
+    def _stop_strays(self) -> None:
+        """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
+        nodes = self._nodes
+        for stray in nodes.hosts.strays.find():
+            if stray.service not in registry.names() and stray.is_running:
+                name = nodes.hosts.name_of(stray)
+                with self._progress.step(f"stop {name}, which is not in haop.toml"):
+                    nodes.runtime.stop(name)
+                    record(nodes.project, "stop removed node", f"on {stray.stack.host.address}", node=stray.service)
+                    if stray.service in stored.read(nodes).misplaced(nodes.spec):  # or it stays until its lease ends
+                        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{stray.service}"))
+
+    def _complete_down(self) -> None:
+        """Stop a primary that a killed `haop down` may have told to stop just before."""
+        down = guard_hold.down_since(self._nodes.project)
+        if down and SYSTEM_CLOCK.now() - down < _STOPPING:
+            observed = self._nodes.observe()
+            if observed.primary and any(node.service.state is State.STOPPED for node in observed.nodes):
+                self._nodes.runtime.stop(observed.primary.name)
+
+    def start(self, kind: Kind) -> tuple[str, ...]:
+        """Start the services of that kind that do not run, at the same time; returns them. Not members of etcd."""
+        voters = self._nodes.spec.voters
+        names = [name for name, service in self._services.items() if service.kind is kind and name not in voters]
+        due = tuple(name for name in names if _is_stopped(self._nodes.runtime.state(name).state))
         if due:
             with self._progress.step(f"start {', '.join(due)}"), ThreadPoolExecutor(thread_name_prefix="start") as pool:
                 list(pool.map(self._start, due))
@@ -90,22 +119,40 @@ class Converging:
 
     def primary(self) -> str | None:
         """The primary, once it has the leader's key: only then has Patroni finished a new cluster and its roles."""
-        observed = self._nodes.observe()
-        ended = [node for node in observed.nodes if node.service.state is State.STOPPED]
-        if len(ended) == len(observed.nodes):
-            raise NoPrimary("all nodes have ended", hint="haop logs")
+        nodes, observed = self._nodes, self._nodes.observe()
         refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses]
-        if not observed.primary and refusing and not passwords.restore_access(self._nodes):
-            self._require_patience(refusing[0])
-        leads = observed.primary and self._nodes.ask(observed.primary.name, "/primary").accepted
-        return observed.primary.name if observed.primary and leads else None
+        if not observed.primary and refusing and not passwords.restore_access(nodes):
+            leader = stored.read(nodes).leader
+            for node in (node for node in refusing if node.name == leader):
+                self._get_access(node)
+        with suppress(ConnectionFailed):
+            if observed.primary and nodes.ask(observed.primary.name, "/primary").accepted:
+                return observed.primary.name
+        return None
 
-    def _require_patience(self, node: Unreachable) -> None:
-        """A node that refuses haop may do so while it is being made; not for long."""
-        self._refused_at = self._refused_at or time.monotonic()
-        if time.monotonic() - self._refused_at > _REFUSED_SECONDS:
+    def _get_access(self, leader: Unreachable) -> None:
+        """The leader refuses haop: it is being made, has a former pg_hba.conf, or was stopped before a new password.
+
+        Raises:
+            HaopError: it goes on refusing.
+        """
+        name = leader.name
+        if name not in self._reloaded and (password := passwords.previous(self._nodes, leader)):
+            self._nodes.hosts.amend(name, "patroni.yml", lambda text: _with_password(text, password))
+        self._reload(name)
+        if self._refuses_for(name) > _REFUSED_SECONDS:
             hint = "the passwords in .env must be those of this cluster: restore .env from your backup"
-            raise HaopError(f"{node.name} is running, but refuses haop's connections: {node.reason}", hint=hint)
+            raise HaopError(f"{name} is running, but refuses haop's connections: {leader.reason}", hint=hint)
+
+    def _refuses_for(self, name: str) -> float:
+        return time.monotonic() - self._refused_at.setdefault(name, time.monotonic())
+
+    def _reload(self, name: str) -> None:
+        """Have a Patroni read its files, once; it may not answer yet."""
+        if name not in self._reloaded:
+            with suppress(ConnectionFailed):
+                self._nodes.request(name, "/reload")
+                self._reloaded.add(name)
 
     def set_up(self) -> None:
         """Roles and passwords; Patroni's dynamic configuration; then every Patroni reads its files again."""
@@ -118,18 +165,45 @@ class Converging:
         primary_setup.make_database(nodes)
         shared_settings.converge(nodes, primary)
         passwords.remember(nodes.project, nodes.secrets)
+        nodes.hosts.write_files(self._services[primary])
+        self._reloaded.clear()
+        self._refused_at.clear()
         for node in nodes.observe().reachable:
-            nodes.request(node.name, "/reload")
+            self._reload(node.name)
             settings.reload_stale(node.endpoint, nodes.accounts.admin)  # Patroni does not look at postgresql.conf
 
     def verify(self) -> None:
         """Wait until every node that runs streams, and replays a token."""
         observed = self._nodes.observe()
-        assert observed.primary
+        if not observed.primary:
+            raise no_primary_error(observed, "there is no longer a primary", "haop up")
         running = {node.name for node in observed.nodes if node.service.state is State.RUNNING}
         standbys = frozenset(running - {observed.primary.name})
         left = ", ".join(sorted({node.name for node in observed.nodes} - running))
         with self._progress.step(f"wait for every standby to stream{f', except {left}' if left else ''}"):
-            streaming = self._nodes.await_streaming(standbys, REJOIN_SECONDS, hurry=True)
+            streaming = self._nodes.await_streaming(standbys, REJOIN_SECONDS, hurry=True, meanwhile=self._refresh)
         with self._progress.step("verify: every standby replays a token written on the primary"):
             verifying.verify_replay(self._nodes, streaming)
+        electing.take_back(self._nodes, running)
+
+    def _refresh(self, status: ClusterStatus) -> None:
+        """A standby whose host was off while its files changed has started with the former ones."""
+        for node in status.nodes:
+            if node.service.state is State.RUNNING:
+                self._reload(node.name)
+            is_stale = isinstance(node, Unreachable) and node.refuses and node.code != FULL and status.primary
+            if is_stale and node.name not in self._restarted and self._refuses_for(node.name) > _STALE_SECONDS:
+                self._restarted.add(node.name)
+                self._nodes.runtime.stop(node.name)
+                self._start(node.name)
+
+
+def _is_stopped(state: State) -> bool:
+    return state not in {State.RUNNING, State.UNKNOWN}
+
+
+def _with_password(text: str, password: str) -> str:
+    """Patroni promotes only a server that it can log in to."""
+    document = json.loads(text)
+    document["postgresql"]["authentication"]["superuser"]["password"] = password
+    return json.dumps(document, indent=1)

@@ -8,7 +8,9 @@ from haop.engines import verifying
 from haop.engines.base import Note, ignored
 from haop.engines.patroni import (
     converging,
+    differences,
     moves,
+    rearranging,
     replacing,
     restarting,
     restoring,
@@ -18,7 +20,7 @@ from haop.engines.patroni import (
     voting,
 )
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import HaopError, Refused
+from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.service import Service
@@ -34,14 +36,13 @@ class PatroniEngine(PatroniNodes):
 
     promotes_itself = True
 
-    def check(self, services: Mapping[str, Service]) -> None:
-        """The members of etcd stay where they are, and a copy of another cluster has no primary of its own."""
-        voting.require_same(self, services)
+    def check(self, services: Mapping[str, Service]) -> None:  # noqa: ARG002 - the protocol's signature
+        """A copy of another cluster has no primary of its own."""
         shared_settings.require_unsealed(self)
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
         """Of etcd, and of Patroni."""
-        return troubles.findings(self, status)
+        return (*troubles.findings(self, status), *differences.findings(self, status))
 
     @contextmanager
     def alone(self, command: str) -> Iterator[None]:
@@ -63,12 +64,23 @@ class PatroniEngine(PatroniNodes):
 
     def pause(self, *, on: bool) -> None:
         """Patroni's own pause: it lies in etcd, so every operator sees it."""
-        self.request(self.any_member(), "/config", {"pause": on or None}, method="PATCH")
+        try:
+            self.request(self.any_member(), "/config", {"pause": on or None}, method="PATCH")
+        except ConnectionFailed:
+            shared_settings.change(self, {"pause": on})
         record(self.project, "guard pause" if on else "guard resume", "Patroni, for every operator")
 
-    def converge(self, services: Mapping[str, Service], progress: Progress) -> str:
-        """Start etcd, then the nodes; Patroni decides which is the primary."""
-        return converging.Converging(self, services, progress).run()
+    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
+        """Start etcd, then the node with the most advanced data, then the others."""
+        return converging.Converging(self, services, progress, accept_loss=accept_loss).run()
+
+    def rearrangement(self) -> rearranging.Rearrangement:
+        """See `Distributed`."""
+        return rearranging.Rearrangement(self)
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        """See `Distributed`."""
+        rearranging.record(self, forget_silent=forget_silent)
 
     def stop(self, node: str) -> None:
         """Patroni ends its server cleanly. No other node is promoted until the next `haop up`."""

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
 from haop.control import moved
-from haop.engines.patroni import shared_settings, voting
+from haop.engines.patroni import shared_settings
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
 from haop.engines.patroni.dynamic import standby_of
@@ -21,10 +21,9 @@ from haop.model.status import ClusterStatus
 from haop.postgres import control, replication
 from haop.postgres.connection import connected
 from haop.progress import Progress
-from haop.runtimes.hosts import HostsRuntime
 from haop.waiting import wait_until
 
-_ETCD_SECONDS, _CLONE_SECONDS = 60.0, 24 * 3600.0
+_CLONE_SECONDS = 24 * 3600.0
 _LAST_BYTES_SECONDS, _TAKE_OVER_SECONDS, _STALLED_SECONDS = 60.0, 60.0, 60.0
 _NOBODY = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 2606)
 
@@ -63,12 +62,10 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
 def _start(nodes: PatroniNodes, progress: Progress) -> None:
     """Etcd, then the nodes; Patroni learns before where the other primary is now."""
     services = nodes.services()
+    nodes.hosts.strays.record_hosts()
     nodes.runtime.create(services, progress.step)
     converging = Converging(nodes, services, progress)
-    converging.start(Kind.SIDECAR)
-    with progress.step("wait for etcd"):
-        wait_until(lambda: voting.has_majority(nodes), deadline=_ETCD_SECONDS, pause=0.1,
-                   waiting_for="a majority of etcd's members")  # fmt: skip
+    converging.start_etcd()
     if (source := moved.source(nodes.project)) and shared_settings.read(nodes):
         shared_settings.change(nodes, standby_of(source))
     converging.start(Kind.NODE)
@@ -127,13 +124,12 @@ def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
     observed = nodes.observe()
     if not (primary := observed.primary):
         raise HaopError("there is no primary to stop", hint="haop status")
-    assert isinstance(nodes.runtime, HostsRuntime), "Patroni runs on hosts"
     with progress.step(f"stop {primary.name}"):
         for name in (*nodes.runtime.orphans(), *(node.name for node in observed.nodes if node is not primary)):
             nodes.runtime.stop(name)
         nodes.runtime.stop(primary.name)
         path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
-        state = control.parse(nodes.runtime.containers(primary.name).read(primary.name, path) or b"")
+        state = control.parse(nodes.hosts.containers(primary.name).read(primary.name, path) or b"")
     if not state.clean:
         raise HaopError(f"{primary.name} did not shut down cleanly", hint="haop up; then repeat it")
     return state.checkpoint

@@ -7,18 +7,17 @@ down in etcd first: whoever starts the cluster next completes it before a node s
 from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
-from haop.docker.apart import run_apart
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
+from haop.engines.patroni.survey import run_beside
 from haop.errors import HaopError
 from haop.model.containers import layout
 from haop.model.service import State
 from haop.patroni import etcd
 from haop.postgres import control
 from haop.runtimes.base import RESTORED
-from haop.runtimes.hosts import HostsRuntime
 
-_REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
+_REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe", "given-up")  # Patroni's keys
 # The clone of a node that is gone needs its space. A client of Docker does not wait long for silence.
 _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
 
@@ -29,13 +28,12 @@ def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]
     Raises:
         HaopError: a node may still be running; `haop up` goes on from there.
     """
-    assert isinstance(nodes.runtime, HostsRuntime), "Patroni runs on hosts"
     data = PurePosixPath(layout(nodes.spec.postgres).data)
     restored = data.with_name(f"{data.name}.{RESTORED}") / control.PATH
     aside = f"{data}.before-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}"
-    system = control.parse(nodes.runtime.containers(node).read(node, restored) or b"").system
+    system = control.parse(nodes.hosts.containers(node).read(node, restored) or b"").system
     plan = {"node": node, "primary": primary, "aside": aside, "system": system}
-    etcd.write(nodes.voters(), nodes.project.tls, _key(nodes, "restoring"), plan)
+    etcd.write(nodes.voters(), nodes.project.tls, nodes.key("restoring"), plan)
     complete(nodes)
     return primary, aside
 
@@ -47,9 +45,8 @@ def complete(nodes: PatroniNodes) -> None:
         HaopError: a node may still be running, or its host does not answer.
     """
     runtime, members, tls = nodes.runtime, nodes.voters(), nodes.project.tls
-    if not (plan := etcd.read(members, tls, _key(nodes, "restoring"))):
+    if not (plan := etcd.read(members, tls, nodes.key("restoring"))):
         return
-    assert isinstance(runtime, HostsRuntime), "Patroni runs on hosts"
     primary, keep = plan["primary"], f'if [ ! -d "{plan["aside"]}" ]; then mv "$PGDATA" "{plan["aside"]}"; fi'
     order = sorted((node.name for node in nodes.spec.nodes), key=lambda name: name == primary)
     for name in order:  # the primary last: nobody takes over
@@ -61,27 +58,10 @@ def complete(nodes: PatroniNodes) -> None:
         script = f'if [ -d "$PGDATA" ]; then {leave}; fi'
         if name == plan["node"]:
             script = f'if [ -d "$PGDATA.{RESTORED}" ]; then {script}; mv "$PGDATA.{RESTORED}" "$PGDATA"; fi'
-        _run(runtime, name, layout(nodes.spec.postgres).data, f"{script}; {_DELETE}")
+        run_beside(nodes, name, f"{script}; {_DELETE}")
     # No node makes a new cluster, and who has these data becomes the primary.
-    etcd.put(members, tls, _key(nodes, "initialize"), plan["system"])
-    if etcd.read(members, tls, _key(nodes, "config")) is None:
-        etcd.write(members, tls, _key(nodes, "config"), dynamic(nodes.spec))
+    etcd.put(members, tls, nodes.key("initialize"), plan["system"])
+    if etcd.read(members, tls, nodes.key("config")) is None:
+        etcd.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
     for name in (*_REMEMBERED, "restoring"):
-        etcd.delete(members, tls, _key(nodes, name))
-
-
-def _key(nodes: PatroniNodes, name: str) -> str:
-    return f"/haop/{nodes.spec.name}/{name}"
-
-
-def _run(runtime: HostsRuntime, node: str, data: str, script: str) -> None:
-    """Run a script with the volume of a stopped node, as the user of its image: that of its server."""
-    containers = runtime.containers(node)
-    found = containers.inspect(node)
-    assert found, "it was created"
-    pieces = run_apart(
-        containers, found["Config"]["Image"], ("sh", "-euc", script), lambda _: None,
-        environment={"PGDATA": data}, folders={}, beside=node, capabilities=(),
-    )  # fmt: skip
-    for _ in pieces:
-        pass
+        etcd.delete(members, tls, nodes.key(name))

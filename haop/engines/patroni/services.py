@@ -30,7 +30,9 @@ _POSTGRES = "999"  # the user postgres of the official image
 _BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "rewind.py", "watch.py")
 
 
-def services(spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | None = None) -> Mapping[str, Service]:
+def services(
+    spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | None = None, *, new: bool = False
+) -> Mapping[str, Service]:
     """The members of etcd, then the nodes.
 
     Args:
@@ -38,6 +40,7 @@ def services(spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | 
         secrets: the passwords of `.env`.
         tls: the folder of the cluster's authority, which exists.
         source: the primary of another cluster that this one begins as a copy of.
+        new: whether a node may create a database. Otherwise one without data waits for a primary to clone.
     """
     assert spec.places
     voters = {f"{VOTER}{name}": _voter(spec, spec.places.host(name), tls) for name in spec.places.voters}
@@ -48,7 +51,7 @@ def services(spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | 
     proxied = spec.places.hosts if spec.endpoint else ()
     return {
         **voters,
-        **{node.name: _node(spec, node, secrets, tls, source) for node in spec.nodes},
+        **{node.name: _node(spec, node, secrets, tls, source, new=new) for node in spec.nodes},
         **watchers,
         **{f"{PROXY}{host.name}": _proxy(spec, host, tls) for host in proxied},
     }
@@ -82,8 +85,7 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
         "listen-peer-urls": f"https://{host.bound}:{port + 1}",
         "initial-advertise-peer-urls": f"https://{host.address}:{port + 1}",
         "initial-cluster": ",".join(members),
-        "initial-cluster-state": "new",
-        "initial-cluster-token": spec.name,
+        "initial-cluster-state": "existing",  # only haop begins a new one; without data a member does not start
         "client-transport-security": certified,
         "peer-transport-security": certified,
         "auto-compaction-mode": "periodic",
@@ -92,12 +94,16 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     }
 
 
-def _node(spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None) -> Service:
+def _node(
+    spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None, *, new: bool
+) -> Service:
     assert spec.places
     place = spec.places.host(spec.host_of(node.name))
     rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, ("all",))
     settings = _patroni(spec, node, place, secrets, rendered["pg_hba.conf"])
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
+    if not (new or source):
+        del settings["bootstrap"]
     files = {
         "patroni.yml": json.dumps(settings, indent=1),
         "postgresql.conf": rendered["postgresql.conf"],

@@ -8,7 +8,7 @@ from haop.control.audit import record
 from haop.engines.patroni import voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
-from haop.errors import DeadlineExceeded, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.patroni import etcd
 from haop.postgres import settings
 from haop.waiting import wait_until
@@ -22,7 +22,7 @@ def read(nodes: PatroniNodes) -> dict[str, Any] | None:
     Raises:
         ConnectionFailed: etcd has no majority.
     """
-    return etcd.read(nodes.voters(), nodes.project.tls, _key(nodes))
+    return etcd.read(nodes.voters(), nodes.project.tls, nodes.key("config"))
 
 
 def change(nodes: PatroniNodes, changes: Mapping[str, Any]) -> None:
@@ -31,11 +31,7 @@ def change(nodes: PatroniNodes, changes: Mapping[str, Any]) -> None:
     Raises:
         ConnectionFailed: etcd has no majority.
     """
-    etcd.write(nodes.voters(), nodes.project.tls, _key(nodes), {**(read(nodes) or {}), **changes})
-
-
-def _key(nodes: PatroniNodes) -> str:
-    return f"/haop/{nodes.spec.name}/config"
+    etcd.write(nodes.voters(), nodes.project.tls, nodes.key("config"), {**(read(nodes) or {}), **changes})
 
 
 def require_unsealed(nodes: PatroniNodes) -> None:
@@ -47,6 +43,13 @@ def require_unsealed(nodes: PatroniNodes) -> None:
     if voting.has_majority(nodes) and (read(nodes) or {}).get("standby_cluster"):
         hint = "work in the folder of that cluster: haop move completes or undoes it from there"
         raise Refused("this cluster follows another one, or has moved to it", hint=hint)
+
+
+def is_paused(nodes: PatroniNodes) -> bool:
+    """Whether Patroni is paused; False if etcd has no majority."""
+    with suppress(ConnectionFailed):
+        return bool((read(nodes) or {}).get("pause"))
+    return False
 
 
 def converge(nodes: PatroniNodes, primary: str) -> None:

@@ -10,10 +10,11 @@ from contextlib import suppress
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError
 from haop.model.service import State
-from haop.runtimes.hosts import HostsRuntime
 from haop.waiting import wait_until
 
 _SETTINGS = "patroni.yml"
+# A client of Docker does not wait long for silence.
+_STOP = 'while sleep 3; do echo .; done & "$0" stop --mode fast --timeout 120; kill "$!"'
 _RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
 
 
@@ -23,7 +24,16 @@ def stop(nodes: PatroniNodes, name: str) -> None:
     running = [other for other in others if nodes.runtime.state(other).state in {State.RUNNING, State.PAUSED}]
     candidates = [other for other in running if not _forbid_promotion(nodes, other)]
     for each in (*candidates, name):
-        nodes.runtime.stop(each)
+        stop_node(nodes, each)
+
+
+def stop_node(nodes: PatroniNodes, name: str) -> None:
+    """Stop a node cleanly. A paused Patroni leaves its server running, which the end of the container would kill."""
+    with suppress(HaopError, KeyError):  # no Patroni or no server is running, or haop.toml does not have the node
+        if nodes.ask(name, "/patroni").body.get("pause"):
+            program = f"/usr/lib/postgresql/{nodes.spec.postgres}/bin/pg_ctl"
+            nodes.hosts.containers(name).execute(name, "sh", "-c", _STOP, program, user="999")
+    nodes.runtime.stop(name)
 
 
 def allow_promotion(nodes: PatroniNodes) -> None:
@@ -48,7 +58,6 @@ def _await_removal(nodes: PatroniNodes, name: str) -> None:
 
 def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
     """Returns whether its Patroni has the tag."""
-    assert isinstance(nodes.runtime, HostsRuntime), "Patroni runs on hosts"
 
     def has_reloaded() -> bool:
         nodes.look_now(name)
@@ -56,7 +65,7 @@ def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
 
     try:
         if not _is_forbidden(nodes, name):
-            nodes.runtime.amend(name, _SETTINGS, _with_tag)
+            nodes.hosts.amend(name, _SETTINGS, _with_tag)
             nodes.request(name, "/reload")
             wait_until(has_reloaded, deadline=_RELOAD_SECONDS, pause=0.1, waiting_for=f"Patroni of {name} to reload")
     except HaopError:

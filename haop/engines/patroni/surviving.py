@@ -3,11 +3,9 @@
 Only an operator can ask for that: if those hosts run, or come back with their data, they have the majority.
 """
 
-import json
 from contextlib import suppress
-from dataclasses import replace
 
-from haop.engines.patroni import voting
+from haop.engines.patroni import etcd_start, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed
 from haop.model.hosts import PACES, VOTER
@@ -15,8 +13,6 @@ from haop.model.service import State
 from haop.patroni import etcd
 from haop.progress import Progress
 from haop.waiting import wait_until
-
-_START_SECONDS = 60.0
 
 
 def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
@@ -35,29 +31,14 @@ def _left(nodes: PatroniNodes) -> list[str]:
 
 
 def go_on(nodes: PatroniNodes, progress: Progress) -> None:
-    """Make the member that knows most the only one of a new cluster of etcd, with its data; `up` adds others to it.
-
-    See etcd's documentation, "Disaster recovery": `--force-new-cluster`.
+    """Make the member that knows most the only one; `up` adds others to it.
 
     Raises:
         DeadlineExceeded: it does not start.
     """
-    services, left = nodes.services(), _left(nodes)
-    places = dict(zip(nodes.spec.places.voters if nodes.spec.places else (), nodes.voters(), strict=True))
-    first = max(left, key=lambda name: etcd.position(places[name.removeprefix(VOTER)], nodes.project.tls))
-    settings = json.loads(services[first].secrets[voting.SETTINGS])
-    forced = {voting.SETTINGS: json.dumps({**settings, "force-new-cluster": True}, indent=1)}
-    alone = replace(services[first], secrets={**services[first].secrets, **forced})
-    with progress.step(f"{first} goes on without the others"):
-        for service in (alone, services[first]):  # again without that setting: it would expel others at each start
-            nodes.runtime.stop(first)
-            nodes.runtime.create({first: service}, progress.step)
-            nodes.runtime.start(service)
-            wait_until(lambda: voting.has_majority(nodes), deadline=_START_SECONDS, pause=0.1,
-                       waiting_for=f"{first} to answer", hint=f"on its host: docker logs {first}")  # fmt: skip
-    for name in (name for name in left if name != first):
-        nodes.runtime.stop(name)
-        nodes.runtime.remove(name)
+    left, places = _left(nodes), voting.endpoints(nodes)
+    first = max(left, key=lambda name: etcd.position(places[name], nodes.project.tls))
+    etcd_start.go_on_alone(nodes, nodes.services()[first], [name for name in left if name != first], progress)
 
 
 def await_end_of_lease(nodes: PatroniNodes) -> None:

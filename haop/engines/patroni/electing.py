@@ -1,0 +1,214 @@
+"""A cluster without a leader: the node with the most advanced data gets the leader's key before another one starts.
+
+Patroni alone would promote whichever standby starts first, if that is at most 1 MiB behind; and if etcd has lost its
+data, whichever node does.
+"""
+
+import time
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+
+from haop.control.audit import record
+from haop.engines.patroni import first_node, stored
+from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.dynamic import dynamic
+from haop.engines.patroni.first_node import Data
+from haop.engines.patroni.stored import Stored
+from haop.engines.patroni.survey import Survey, survey
+from haop.errors import DeadlineExceeded, NoPrimary, Refused
+from haop.model.service import Service, State
+from haop.patroni import etcd
+from haop.progress import Progress
+from haop.runtimes import deployment
+from haop.sidecars import registry
+from haop.waiting import wait_until
+
+LEADER_SECONDS = 300.0
+_FIRST_SECONDS = 30.0  # for a node whose data another one has, too
+_KEY_SECONDS = 60  # if haop is killed meanwhile, Patroni chooses after that
+_RACE_SECONDS = 15.0  # for standbys that are running: two of Patroni's loops, and some
+_GIVEN_UP = "given-up"  # the key with the nodes whose later data an operator has given up
+_FORGOTTEN = ("status", "sync", "history", "failsafe")  # Patroni's keys that describe one database
+
+
+class Election:
+    """Finds or makes a primary, for one `haop up`."""
+
+    def __init__(
+        self,
+        nodes: PatroniNodes,
+        services: Mapping[str, Service],
+        progress: Progress,
+        primary: Callable[[], str | None],
+        *,
+        accept_loss: bool,
+    ) -> None:
+        """`primary` returns the node that is primary and has the leader's key."""
+        self._nodes = nodes
+        self._services = services
+        self._progress = progress
+        self._primary = primary
+        self._accept_loss = accept_loss
+        self._failed: list[str] = []
+        self.started: list[str] = []
+
+    def run(self) -> None:
+        """Wait until there is a primary.
+
+        Raises:
+            Refused: writes may be lost; or no node has the database.
+            NoPrimary: no node starts.
+        """
+        while not self._primary():
+            if self._is_led():
+                with self._progress.step("wait for a primary"):
+                    wait_until(
+                        lambda: self._primary() or not self._is_led(),
+                        deadline=LEADER_SECONDS,
+                        pause=0.1,
+                        waiting_for="the leader in etcd to answer as primary",
+                        hint="haop status, then haop logs",
+                    )
+                continue
+            with self._progress.step("read the data of each node"):
+                held = survey(self._nodes)
+            if self._is_led():
+                continue
+            if held.found:
+                self._promote(held)
+            else:
+                self._create(held)
+
+    def _is_led(self) -> bool:
+        """Whether a node that may be running has the leader's key, or creates the database."""
+        nodes, keys = self._nodes, stored.read(self._nodes)
+        states = {node.name: nodes.runtime.state(node.name).state for node in nodes.spec.nodes}
+        if not keys.leader:
+            return keys.system == "" and State.RUNNING in states.values()
+        if keys.leader in keys.misplaced(nodes.spec) or states.get(keys.leader) not in {State.STOPPED, State.ABSENT}:
+            return True
+        etcd.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), keys.leader)
+        return False
+
+    def _create(self, held: Survey) -> None:
+        """Have the first node create the database, if the cluster never had one."""
+        nodes = self._nodes
+        if stored.read(nodes).system or deployment.read(nodes.project).has_database or self._removed():
+            where = f"; the host of {' and '.join(held.silent)} does not answer" if held.silent else ""
+            raise Refused(
+                f"this cluster has had a database, but no node has its data{where}",
+                hint="start the hosts that have them, or put them back into haop.toml; to restore a backup: "
+                "haop up --from-backup; to begin with an empty database: haop down --volumes, then haop up",
+            )
+        if held.silent and not (self._accept_loss and held.blank):
+            raise Refused(
+                f"{' and '.join(held.silent)} may have a database already, but cannot be read",
+                hint="start the hosts that do not answer; to begin with an empty database: haop up --accept-loss",
+            )
+        name = held.blank[0]
+        nodes.runtime.stop(name)
+        nodes.hosts.write_files(nodes.services(new=True)[name])
+        try:
+            with self._progress.step(f"start {name}, with a new database"):
+                self._start(name)
+            with self._progress.step("wait for a primary"):
+                wait_until(
+                    lambda: self._primary_while_running(name),
+                    deadline=LEADER_SECONDS,
+                    pause=0.1,
+                    waiting_for=f"{name} to create the database",
+                    hint="haop logs",
+                )
+        finally:
+            nodes.hosts.write_files(self._services[name])
+
+    def _promote(self, held: Survey) -> None:
+        """Make the most advanced node the primary. If it does not start, the next call takes another one."""
+        nodes, keys = self._nodes, stored.read(self._nodes)
+        given_up = set(keys.document(_GIVEN_UP) or ())
+        found = {name: data for name, data in held.found.items() if name not in given_up} or held.found
+        memory = keys.memory if keys.system in {data.system for data in found.values()} else None
+        able = {name: data for name, data in found.items() if name not in self._failed}
+        if not able:
+            raise NoPrimary(f"{' and '.join(self._failed)} did not start as primary", hint="see why: haop logs")
+        name, removed = first_node.most_advanced(able, memory), self._removed()
+        unread = [each for each in (*held.silent, *(() if memory else removed)) if each not in given_up]
+        ahead = [each for each in found if found[each].position > found[name].position]
+        problem = first_node.risk(found, memory, silent=unread, gone=(*held.blank, *removed, *given_up))
+        if ahead:
+            problem = f"{ahead[0]} has the latest data, but does not start (haop logs --node {ahead[0]})"
+        if problem and not self._accept_loss:
+            if self._has_promoted_by_itself():
+                return
+            again = "start the hosts that do not answer, then haop up; " if held.silent else ""
+            raise Refused(problem, hint=f"{again}to go on with {name} and lose such writes: haop up --accept-loss")
+        if problem:
+            etcd.write(
+                nodes.voters(), nodes.project.tls, nodes.key(_GIVEN_UP), dict.fromkeys({*given_up, *unread, *ahead})
+            )
+        self._introduce(keys, found[name])
+        is_spare = sum(data.position == found[name].position for data in able.values()) > 1
+        self._lead(name, found[name], problem, _FIRST_SECONDS if is_spare else LEADER_SECONDS)
+
+    def _removed(self) -> Collection[str]:
+        """The nodes that haop.toml no longer has, or has on another host."""
+        return [name for name in self._nodes.runtime.orphans() if name not in registry.names()]
+
+    def _has_promoted_by_itself(self) -> bool:
+        """Whether Patroni is just failing over to a standby that is running, as it would without haop."""
+        if self._nodes.observe().standbys:
+            with suppress(DeadlineExceeded):
+                return wait_until(self._is_led, deadline=_RACE_SECONDS, pause=0.2, waiting_for="Patroni's failover")
+        return False
+
+    def _introduce(self, keys: Stored, data: Data) -> None:
+        """Tell an etcd that has lost its data, or knows another database, which one this cluster has."""
+        members, tls, key = self._nodes.voters(), self._nodes.project.tls, self._nodes.key
+        if "config" not in keys.keys:
+            etcd.write(members, tls, key("config"), dynamic(self._nodes.spec))
+        if keys.system != data.system:
+            for name in _FORGOTTEN:
+                etcd.delete(members, tls, key(name))
+            etcd.put(members, tls, key("initialize"), data.system)
+
+    def _lead(self, name: str, data: Data, accepted: str | None, seconds: float) -> None:
+        """Start a node with the leader's key: Patroni then promotes it without a race."""
+        nodes, claimed_at = self._nodes, 0.0
+
+        def leads() -> str | None:
+            nonlocal claimed_at
+            if time.monotonic() - claimed_at > 1:  # Patroni gives the key up if its server does not start
+                etcd.claim(nodes.voters(), nodes.project.tls, nodes.key("leader"), name, _KEY_SECONDS)
+                claimed_at = time.monotonic()
+            return self._primary_while_running(name)
+
+        role = "the last primary" if data.primary else "which has the latest data"
+        try:
+            with self._progress.step(f"start {name}, {role}"):
+                self._start(name)  # first: a watcher deletes the key of a container that is not running
+                primary = wait_until(leads, deadline=seconds, pause=0.1, waiting_for=f"{name} to be the primary")
+        except (DeadlineExceeded, NoPrimary):
+            self._failed.append(name)
+            nodes.runtime.stop(name)
+            return
+        if primary == name:
+            detail = f"{role} ({data})" + (f"; accepted: {accepted}" if accepted else "")
+            record(nodes.project, "choose primary", detail, node=name)
+
+    def _start(self, name: str) -> None:
+        self._nodes.runtime.resume(name)
+        if self._nodes.runtime.state(name).state is not State.RUNNING:
+            self._nodes.runtime.start(self._services[name])
+            self.started.append(name)
+
+    def _primary_while_running(self, name: str) -> str | None:
+        if self._nodes.runtime.state(name).state is not State.RUNNING:
+            raise NoPrimary(f"{name} has ended", hint=f"haop logs --node {name}")
+        return self._primary()
+
+
+def take_back(nodes: PatroniNodes, streaming: Collection[str]) -> None:
+    """Nodes whose data were given up count again once they stream."""
+    members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(_GIVEN_UP)
+    if given_up := etcd.read(members, tls, key):
+        etcd.write(members, tls, key, {name: None for name in given_up if name not in streaming})

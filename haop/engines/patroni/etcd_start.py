@@ -1,0 +1,129 @@
+"""Gives etcd a majority: with the members that have data, with one of them alone, or from nothing."""
+
+import secrets
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack, suppress
+
+from haop.control.audit import record
+from haop.engines.patroni import voting
+from haop.engines.patroni.control import PatroniNodes
+from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
+from haop.model.hosts import VOTER
+from haop.model.service import Service, State
+from haop.patroni import etcd, etcd_members
+from haop.patroni.etcd_members import Member
+from haop.progress import Progress
+from haop.waiting import wait_until
+
+_LIST_SECONDS = 10.0
+_GIVE_UP = "start them; if they are lost for good: haop failover --accept-loss"
+
+
+def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
+    """Start the members that have data, until there is a majority. Returns those that were started.
+
+    Raises:
+        Refused: most members are on hosts that do not answer, and may have a majority of their own.
+    """
+    states = {name: nodes.runtime.state(name).state for name in nodes.spec.voters}
+    answering = [name for name, state in states.items() if state is not State.UNKNOWN]
+    with_data = [name for name in answering if voting.has_data(nodes, name)]
+    if not with_data:
+        return _begin(nodes, services, answering, progress)
+    if due := tuple(name for name in with_data if states[name] is not State.RUNNING):
+        with progress.step(f"start {', '.join(due)}"):
+            for name in due:
+                nodes.runtime.resume(name)
+                nodes.runtime.start(services[name])
+    with progress.step("wait for etcd"):
+        lists = {} if not due and voting.has_majority(nodes) else _lists(nodes, with_data)
+        urls = voting.urls(nodes)
+        if lists and not any(is_majority({urls[name] for name in with_data}, each) for each in lists.values()):
+            _recover(nodes, services, lists, answering, progress)
+        voting.await_majority(nodes)
+    return due
+
+
+def is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
+    """Whether the members at these addresses are a majority."""
+    voters = [member for member in members if member.votes]
+    return 2 * sum(member.url in urls for member in voters) > len(voters)
+
+
+def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence[Member]]:
+    """The members that each of these knows. One that was expelled does not answer."""
+    from haop import certificates  # noqa: PLC0415 - takes 30 ms
+
+    certificates.issue_nameless(nodes.project.tls, etcd_members.PEER)
+    lists: dict[str, Sequence[Member]] = {}
+
+    def all_answered() -> bool:
+        for name in set(names) - lists.keys():
+            with suppress(ConnectionFailed):
+                lists[name] = etcd_members.listed_for_peers(voting.endpoints(nodes)[name], nodes.project.tls)
+        return len(lists) == len(names) or (bool(lists) and voting.has_majority(nodes))
+
+    with suppress(DeadlineExceeded):
+        wait_until(all_answered, deadline=_LIST_SECONDS, pause=0.1, waiting_for="the members of etcd")
+    return lists
+
+
+def _recover(
+    nodes: PatroniNodes,
+    services: Mapping[str, Service],
+    lists: Mapping[str, Sequence[Member]],
+    answering: Collection[str],
+    progress: Progress,
+) -> None:
+    """Most members have lost their data or their addresses: one goes on alone, and the others join it later."""
+    first, urls = next(iter(lists)), voting.urls(nodes)
+    strays = [stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data]
+    # Where haop can stop a member, or sees that it has no data, it cannot be part of another majority.
+    reached = {*lists, *(stray.service for stray in strays)}
+    addresses = {urls[name] for name in answering}
+    lost = [each for each in lists[first] if f"{VOTER}{each.name}" not in reached and each.url not in addresses]
+    if is_majority({each.url for each in lost}, lists[first]):
+        raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_GIVE_UP)
+    for stray in strays:
+        nodes.runtime.stop(nodes.hosts.name_of(stray))
+    go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
+    # This member may have missed the last promotion: without this key the next primary is chosen by the data alone.
+    etcd.delete(nodes.voters(), nodes.project.tls, nodes.key("status"))
+    record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
+
+
+def go_on_alone(nodes: PatroniNodes, service: Service, others: Collection[str], progress: Progress) -> None:
+    """Make a member the only one of a new cluster of etcd, with its data, and delete the others.
+
+    See etcd's documentation, "Disaster recovery": `--force-new-cluster`.
+    """
+    name, tls = service.name, nodes.project.tls
+    place, url = [voting.endpoints(nodes)[name]], voting.urls(nodes)[name]
+    with progress.step(f"{name} goes on without the others"):
+        for other in others:
+            nodes.runtime.remove(other)
+        with voting.started_with(nodes, service, {"force-new-cluster": True}):
+            voting.await_majority(nodes, name)
+        (alone,) = etcd_members.listed(place, tls)
+        if alone.url != url:
+            etcd_members.move(place, tls, alone, url)
+
+
+def _begin(
+    nodes: PatroniNodes, services: Mapping[str, Service], answering: Sequence[str], progress: Progress
+) -> tuple[str, ...]:
+    """Begin a new etcd. Its own token keeps out a member of the former one, whose host may be off."""
+    if 2 * len(answering) <= len(nodes.spec.voters):
+        silent = " and ".join(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in answering)
+        raise Refused(f"{silent} do not answer: without them etcd has no majority", hint="start them; then: haop up")
+    new = {"initial-cluster-state": "new", "initial-cluster-token": f"{nodes.spec.name}-{secrets.token_hex(4)}"}
+    for node in nodes.observe().standbys:  # they would find no leader in it, and race with the primary
+        nodes.runtime.stop(node.name)
+    with ExitStack() as started:
+        with progress.step(f"start {', '.join(answering)}"):
+            for name in answering:
+                started.enter_context(voting.started_with(nodes, services[name], new))
+        with progress.step("wait for etcd"):
+            for name in answering:
+                voting.await_majority(nodes, name)
+    return tuple(answering)

@@ -1,0 +1,151 @@
+"""Hosts and nodes that have left haop.toml, or have another address in it: what `haop up` does before it writes files.
+
+Until then the files on each host still say where its services listen.
+"""
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from pathlib import PurePosixPath
+from typing import Any
+
+from haop.control.audit import audited
+from haop.engines.base import Note, Switch
+from haop.engines.patroni import shutdown, stored, voting
+from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.moves import await_primary
+from haop.engines.patroni.stored import Stored
+from haop.errors import ConnectionFailed, HostSilent, Refused
+from haop.model.hosts import VOTER
+from haop.model.service import ServiceState, State
+from haop.patroni import etcd
+from haop.progress import Progress
+from haop.runtimes import deployment
+from haop.runtimes.host_stack import FILES
+
+_HOSTS = "hosts"  # the key of the deployment in etcd, for other operators
+_FEWER = "change one host at a time; or first stop the cluster with its former haop.toml: haop down"
+
+
+class Rearrangement:
+    """Moves the primary off a node that leaves, and stops the nodes that listen at a former address."""
+
+    def __init__(self, nodes: PatroniNodes) -> None:
+        self._nodes = nodes
+
+    @cached_property
+    def plan(self) -> Sequence[str]:
+        """What interrupts clients, a line for each.
+
+        Raises:
+            Refused: a new host does not answer, or the majority or the primary would be at risk.
+        """
+        if known := self._stored.keys.get(_HOSTS):
+            own = deployment.read(self._nodes.project)
+            deployment.write(self._nodes.project, own.with_hosts(deployment.parse(known).with_hosts(own.hosts).hosts))
+        self._require_new_hosts()
+        self._require_majority()
+        switch = self._switch
+        return (f"switch over {switch}: haop.toml removes {switch.old}, or moves it",) if switch else ()
+
+    def run(self, progress: Progress, note: Note) -> None:  # noqa: ARG002 - no drill measures it
+        """Switch over, if necessary, and stop those nodes; `haop up` starts them at their new addresses."""
+        nodes = self._nodes
+        nodes.hosts.strays.record_hosts()
+        if switch := self._switch:
+            with progress.step(f"switch over {switch}"), audited(nodes.project, "switchover", node=switch.new) as told:
+                told.detail = str(switch)
+                nodes.request(switch.new, "/switchover", {"leader": switch.old, "candidate": switch.new})
+                await_primary(nodes, switch.new)
+        for name in self._moved_nodes:
+            with progress.step(f"stop {name} at its former address"):
+                shutdown.stop_node(nodes, name)
+
+    @cached_property
+    def _stored(self) -> Stored:
+        with suppress(ConnectionFailed):
+            return stored.read(self._nodes)
+        return Stored({})
+
+    @cached_property
+    def _moved_nodes(self) -> Sequence[str]:
+        """Those that are running with another address or port than haop.toml has."""
+        places = self._nodes.places()
+        running = {
+            node.name: self._settings(node.name, PurePosixPath("patroni.yml")) for node in self._nodes.spec.nodes
+        }
+        return [
+            name
+            for name, settings in running.items()
+            if settings and settings["postgresql"]["connect_address"] != f"{places[name].host}:{places[name].port}"
+        ]
+
+    @cached_property
+    def _switch(self) -> Switch | None:
+        """To the most advanced standby that stays where it is; None if the primary stays."""
+        leader, misplaced = self._stored.leader, self._stored.misplaced(self._nodes.spec)
+        if not leader or leader not in misplaced:
+            return None
+        memory = self._stored.memory
+        able = {
+            name: member.get("xlog_location", 0)
+            for name, member in self._stored.members.items()
+            if name not in misplaced and member.get("replication_state") == "streaming"
+            if not (memory and memory.synchronous) or name in memory.synchronous
+        }
+        if not able:
+            problem = f"haop.toml removes or moves the primary {leader}, and no node that stays is ready to replace it"
+            raise Refused(problem, hint=f"wait until haop status shows one; {_FEWER}")
+        return Switch(leader, max(able, key=lambda name: able[name]))
+
+    def _require_new_hosts(self) -> None:
+        """A mistyped host must not cost the cluster the one that it replaces."""
+        nodes, known = self._nodes, {host.docker for host in deployment.read(self._nodes.project).hosts}
+        assert nodes.spec.places
+        for host in nodes.spec.places.hosts:
+            if known and host.docker not in known and (found := self._state(host.name)).state is State.UNKNOWN:
+                raise Refused(str(found.remark), hint=f"correct {host.name} in haop.toml, or start that machine")
+
+    def _require_majority(self) -> None:
+        nodes, urls = self._nodes, voting.urls(self._nodes)
+        running = {name: settings for name in urls if (settings := self._settings(name, voting.SETTINGS))}
+        staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
+        strays = (
+            stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data
+        )
+        leaving = sorted({*running.keys() - staying, *(stray.service for stray in strays if stray.is_running)})
+        if not leaving:
+            return
+        names = " and ".join(leaving)
+        if silent := [name for name in urls if nodes.runtime.state(name).state is State.UNKNOWN]:
+            hint = "start that host, or first replace it alone"
+            raise Refused(
+                f"{names} cannot leave or move while {silent[0]} does not answer: etcd's majority would be at risk",
+                hint=hint,
+            )
+        # A member that keeps its name must leave before it joins again.
+        if not staying or len(staying) <= len(urls.keys() & leaving):
+            raise Refused(f"{names} cannot leave or move at once: etcd would have no majority", hint=_FEWER)
+
+    def _state(self, host: str) -> ServiceState:
+        return self._nodes.runtime.state(f"{VOTER}{host}")
+
+    def _settings(self, service: str, file: PurePosixPath) -> Mapping[str, Any] | None:
+        """The settings of a service that is running, or that Docker keeps restarting."""
+        with suppress(HostSilent):
+            containers = self._nodes.hosts.containers(service)
+            found = containers.inspect(service)
+            if found and found["State"]["Running"] and (text := containers.read(service, FILES / file)):
+                return dict(json.loads(text))
+        return None
+
+
+def record(nodes: PatroniNodes, *, forget_silent: bool) -> None:
+    """Note that the cluster has a database, and on which hosts it has anything; also for other operators."""
+    nodes.hosts.strays.record_hosts()
+    if forget_silent:
+        nodes.hosts.strays.forget_silent_hosts()
+    known = deployment.Deployment(deployment.read(nodes.project).hosts, has_database=True)
+    deployment.write(nodes.project, known)
+    etcd.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), known.to_json())

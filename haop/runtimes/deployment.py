@@ -1,0 +1,52 @@
+"""Where a cluster has been deployed: `haop.toml` does not say how to reach a host that was removed from it."""
+
+import json
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, replace
+
+from haop import state_file
+from haop.model.hosts import HostSpec
+from haop.project import Project
+
+_FILE = "hosts.json"
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """What `.haop/hosts.json` holds."""
+
+    hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
+    has_database: bool = False  # it has had a primary since the last `haop down --volumes`
+
+    def to_json(self) -> str:
+        """As it is stored."""
+        return json.dumps(asdict(self))
+
+    def with_hosts(self, hosts: Iterable[HostSpec]) -> "Deployment":
+        """With these hosts, too. They replace entries with the same Docker engine."""
+        return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
+
+    def without(self, hosts: Iterable[HostSpec]) -> "Deployment":
+        """Without these hosts."""
+        gone = set(hosts)
+        return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
+
+
+def parse(text: str) -> Deployment:
+    """From its stored form."""
+    document = json.loads(text)
+    return Deployment(tuple(HostSpec(**host) for host in document["hosts"]), document["has_database"])
+
+
+def read(project: Project) -> Deployment:
+    """What this folder knows; nothing before its first `haop up`."""
+    try:
+        return parse((project.state / _FILE).read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        return Deployment()
+
+
+def write(project: Project, deployment: Deployment) -> None:
+    """Replace what this folder knows."""
+    if deployment != read(project):
+        state_file.replace(project.state / _FILE, deployment.to_json())

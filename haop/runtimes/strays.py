@@ -1,0 +1,109 @@
+"""Strays: containers and volumes on a host where `haop.toml` does not put them, or that it no longer names."""
+
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import NamedTuple
+
+from haop.errors import HostSilent
+from haop.model.hosts import HostSpec
+from haop.project import Project
+from haop.runtimes import deployment, host_faults
+from haop.runtimes.host_stack import HostStack, on_each
+
+
+class Stray(NamedTuple):
+    """A service, and the host that has it."""
+
+    stack: HostStack
+    service: str
+    has_data: bool  # it is a node, or a service that was removed from haop.toml: only `--prune` deletes it
+
+    @property
+    def is_running(self) -> bool:
+        """Whether its container is running."""
+        found = self.stack.containers.inspect(self.service)
+        return bool(found and found["State"]["Running"])
+
+
+class Strays:
+    """Finds the strays of one cluster."""
+
+    def __init__(self, project: Project, identity: str, stacks: Mapping[str, HostStack]) -> None:
+        self._project = project
+        self._identity = identity
+        self._stacks = stacks
+        self._former: dict[HostSpec, HostStack] = {}
+
+    def find(self) -> Sequence[Stray]:
+        """Those on the hosts that answer."""
+        found: list[Stray] = []
+        on_each(self._stacks, lambda stack: found.extend(self._on(stack)))
+        for stack in self._other_machines():
+            with suppress(HostSilent):
+                found += self._on(stack)
+        return found
+
+    def record_hosts(self) -> None:
+        """Add the hosts of `haop.toml` to the deployment, and drop each former one that has nothing of its own."""
+        known = deployment.read(self._project)
+        others = self._other_machines()
+        gone = [
+            stack.host
+            for stack in self._former_stacks()
+            if self._was_moved(stack.host, known) or (_volumes(stack) is not None and stack not in others)
+        ]
+        deployment.write(self._project, known.without(gone).with_hosts(stack.host for stack in self._stacks.values()))
+
+    def forget_silent_hosts(self) -> None:
+        """Drop the former hosts that do not answer: each costs every `haop up` a timeout."""
+        silent = [stack.host for stack in self._former_stacks() if _volumes(stack) is None]
+        deployment.write(self._project, deployment.read(self._project).without(silent))
+
+    def _was_moved(self, former: HostSpec, known: deployment.Deployment) -> bool:
+        """Whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
+        current = self._stacks.get(former.name)
+        is_new = current and current.host.docker not in {host.docker for host in known.hosts}
+        return bool(current and is_new and _volumes(current) and _volumes(self._former[former]) is None)
+
+    def _former_stacks(self) -> Sequence[HostStack]:
+        current = {stack.host.docker for stack in self._stacks.values()}
+        hosts = [host for host in deployment.read(self._project).hosts if host.docker not in current]
+        return [self._former.setdefault(host, HostStack(self._project, self._identity, host)) for host in hosts]
+
+    def _other_machines(self) -> Sequence[HostStack]:
+        """The former hosts that answer and have volumes, except a host of `haop.toml` under its former address.
+
+        Engines of cloned machines have the same ID; only the time at which a volume was created tells them apart.
+        """
+        if not (former := self._former_stacks()):
+            return ()
+        with ThreadPoolExecutor(thread_name_prefix="host") as pool:
+            theirs, ours = pool.map(_volumes, former), pool.map(_volumes, self._stacks.values())
+            in_use = {volume for volumes in ours for volume in volumes or ()}
+            return [stack for stack, volumes in zip(former, theirs, strict=True) if volumes and not volumes & in_use]
+
+    def _on(self, stack: HostStack) -> Sequence[Stray]:
+        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        spec = self._project.spec
+        assert spec.places
+        hosts = {*self._stacks, *(host.name for host in deployment.read(self._project).hosts)}
+        beside = {name: wanted for host in hosts for name, wanted in spec.places.on(host).items()}
+        wanted = {*(node.name for node in spec.nodes), *spec.sidecars, *(name for name in beside if beside[name])}
+        here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}
+        present = {name.removesuffix("-files") for name in orphans.find(stack.containers, spec.name)}
+        return [
+            Stray(stack, name, has_data=name not in beside and name not in spec.sidecars)
+            for name in sorted(present - here - {host_faults.FAULT})
+        ]
+
+
+def _volumes(stack: HostStack) -> frozenset[tuple[str, str]] | None:
+    """The cluster's volumes on a host, each with the time of its creation; None if the host does not answer."""
+    from haop.docker import orphans  # noqa: PLC0415 - see above
+
+    try:
+        return orphans.volumes(stack.containers)
+    except HostSilent:
+        return None

@@ -1,0 +1,219 @@
+"""A cluster on the lab's machines, with what an operator does to them, and clients that write wherever they can."""
+
+import itertools
+import json
+import re
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import psycopg
+
+from haop.engines.patroni.services import ETCD_IMAGE
+from haop.operations.cluster import Cluster
+from haop.process import run
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import require_hosts
+from tests.hosts.lab import Host, hosts
+from tests.hosts.support import image
+
+
+@contextmanager
+def machines(count: int) -> Iterator[list[Host]]:
+    require_hosts()
+    with support.folder() as folder:
+        images = [image(folder / "alone"), ETCD_IMAGE, f"postgres:{support.PATRONI_POSTGRES}"]
+    with hosts(count, images) as made:
+        yield made
+
+
+class Site:
+    """Begins with a node on each of three hosts; the other machines are spare."""
+
+    def __init__(self, folder: Path, machines: list[Host], durability: str) -> None:
+        self.machines = machines
+        self.hosts = {machine.name: machine for machine in machines[:3]}
+        self.nodes = {f"db{name[1:]}": name for name in self.hosts}
+        options = [machine.option for machine in self.hosts.values()]
+        made = support.make_project(folder / "shop", runtime="hosts", hosts=options, durability=durability, nodes=3)
+        self.root, self.name = made.project.root, made.project.spec.name
+        self._numbers = itertools.count(max(int(machine.address.rpartition(".")[2]) for machine in machines) + 1)
+        self.ok("up")
+        self.sql("CREATE TABLE ledger (n int PRIMARY KEY); GRANT ALL ON ledger TO PUBLIC")
+        self.sql("CREATE TABLE ballast AS SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n")
+
+    @property
+    def cluster(self) -> Cluster:
+        """As a new command sees it."""
+        return Cluster.of(load(self.root))
+
+    @property
+    def primary(self) -> str:
+        return support.primary_of(self.cluster)
+
+    def machine(self, node: str) -> Host:
+        return self.hosts[self.nodes[node]]
+
+    def spare(self) -> Host:
+        """A machine that haop.toml does not name, with nothing on it, at an address that nobody has had."""
+        machine = next(each for each in self.machines if each not in self.hosts.values())
+        machine.power_off()
+        machine.lose_data()
+        machine.renumber(self.number())
+        machine.start()
+        return machine
+
+    def number(self) -> int:
+        return next(self._numbers)
+
+    def edit(self) -> None:
+        """Write `hosts` and `nodes` into haop.toml."""
+        config = self.root / "haop.toml"
+        text = re.sub(r"(?m)^\[\[(hosts|nodes)\]\].*\n(?:\w+ = .*\n)+", "", config.read_text())
+        for name, machine in self.hosts.items():
+            text += f'[[hosts]]\nname = "{name}"\ndocker = "ssh://root@{machine.address}"\n'
+            text += f'address = "{machine.address}"\n'
+        for name, host in self.nodes.items():
+            text += f'[[nodes]]\nname = "{name}"\nport = 5432\nhost = "{host}"\n'
+        config.write_text(text)
+
+    def rotate_passwords(self) -> None:
+        env = self.root / ".env"
+        env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.+$", lambda line: f"{line[0]}x", env.read_text()))
+
+    def delete(self, host: str, service: str) -> None:
+        """The container and the data of a service."""
+        docker = ("docker", "-H", self.hosts[host].engine)
+        run((*docker, "rm", "--force", f"{self.name}-{service}-1"))
+        run((*docker, "volume", "rm", f"{self.name}_{service}"))
+
+    def containers(self, machine: Host) -> set[str]:
+        """The services that run on a machine."""
+        listed = run(("docker", "-H", machine.engine, "ps", "--format", '{{.Label "com.docker.compose.service"}}'))
+        return set(listed.stdout.split())
+
+    def haop(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        begun = time.monotonic()
+        argv = (sys.executable, "-m", "haop", "-C", str(self.root), *arguments)
+        done = subprocess.run(argv, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
+        shown = "" if "--json" in arguments else done.stderr + done.stdout
+        print(f"$ haop {' '.join(arguments)}: {done.returncode}, {time.monotonic() - begun:.0f} s\n{shown}", flush=True)
+        assert "Traceback" not in done.stderr
+        return done
+
+    def ok(self, *arguments: str) -> str:
+        done = self.haop(*arguments)
+        assert done.returncode == 0, done.stderr + done.stdout
+        return done.stderr + done.stdout
+
+    def refused(self, *arguments: str) -> str:
+        done = self.haop(*arguments)
+        assert done.returncode == 2, done.stderr + done.stdout
+        return " ".join(done.stderr.split())
+
+    def findings(self) -> dict[str, dict[str, str]]:
+        """Those of `haop status` that change its exit code, by code."""
+        found = json.loads(self.haop("status", "--json").stdout)["findings"]
+        return {finding["code"]: finding for finding in found if finding["severity"] != "info"}
+
+    def await_health(self, seconds: float = 90) -> None:
+        wait_until(lambda: not self.findings(), deadline=seconds, pause=1, waiting_for="a healthy cluster")
+
+    def sql(self, statement: str, node: str | None = None) -> list[tuple[object, ...]]:
+        return support.sql(self.cluster, node or self.primary, statement, database="shop")
+
+
+@dataclass
+class Session:
+    """A connection whose writes were acknowledged."""
+
+    machine: str
+    first_acknowledged: float
+    last_begun: float
+
+
+class Clients:
+    """One for each machine. It writes numbers whenever the server there accepts that."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._numbers = itertools.count(site.sql("SELECT coalesce(max(n), 0) + 1 FROM ledger")[0][0])
+        self._over = threading.Event()
+        self._threads = [threading.Thread(target=self._write, args=(each,), daemon=True) for each in site.machines]
+        self._sessions: list[Session] = []
+        self._acknowledged: dict[int, float] = {}
+
+    def __enter__(self) -> "Clients":
+        for thread in self._threads:
+            thread.start()
+        self.await_more()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._over.set()
+        for thread in self._threads:
+            thread.join(15)
+
+    def await_more(self) -> None:
+        wanted = len(self._acknowledged) + 5
+        wait_until(lambda: len(self._acknowledged) >= wanted, deadline=90, waiting_for="acknowledged writes")
+
+    def lost(self) -> set[int]:
+        """The acknowledged writes that the primary does not have."""
+        self.await_more()
+        acknowledged = set(self._acknowledged.copy())
+        return acknowledged - {n for (n,) in self._site.sql("SELECT n FROM ledger")}
+
+    def two_primaries(self) -> list[tuple[Session, Session]]:
+        """Sessions on two machines that took writes at the same time."""
+        return [
+            (one, other)
+            for one, other in itertools.combinations(self._sessions.copy(), 2)
+            if one.machine != other.machine
+            if max(one.first_acknowledged, other.first_acknowledged) < min(one.last_begun, other.last_begun)
+        ]
+
+    @property
+    def longest_gap(self) -> float:
+        return max(b - a for a, b in itertools.pairwise(sorted(self._acknowledged.copy().values())))
+
+    def _write(self, machine: Host) -> None:
+        while not self._over.wait(0.3):
+            password = re.search(r"(?m)^DATABASE_PASSWORD=(.*)$", (self._site.root / ".env").read_text())
+            with (
+                suppress(psycopg.Error),
+                psycopg.connect(
+                    host=machine.address,
+                    user="shop",
+                    dbname="shop",
+                    password=password and password[1],
+                    sslmode="require",
+                    connect_timeout=2,
+                    tcp_user_timeout=4000,
+                    keepalives_idle=1,
+                    keepalives_interval=1,
+                    autocommit=True,
+                    application_name="haop test",
+                ) as link,
+            ):
+                self._use(link, machine)
+
+    def _use(self, link: psycopg.Connection, machine: Host) -> None:
+        session = None
+        while link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,):
+            if self._over.wait(0.2):
+                return
+        while not self._over.wait(0.02):
+            number, begun = next(self._numbers), time.monotonic()
+            link.execute("INSERT INTO ledger VALUES (%s)", [number])
+            self._acknowledged[number] = time.monotonic()
+            if not session:
+                self._sessions.append(session := Session(machine.name, time.monotonic(), begun))
+            session.last_begun = begun

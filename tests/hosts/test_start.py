@@ -1,0 +1,125 @@
+"""`haop up` over three hosts chooses the primary by the nodes' data, whatever is lost, late or paused."""
+
+import shutil
+
+import pytest
+
+from haop.waiting import wait_until
+from tests import support
+from tests.hosts.site import Clients, Site, machines
+
+# docker-py leaves a socket to the garbage collector when a host refuses the connection.
+pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+@pytest.fixture(scope="module")
+def site():
+    with machines(3) as made, support.folder() as folder:
+        yield Site(folder, made, "async")
+
+
+def standbys(site):
+    return sorted(site.nodes.keys() - {site.primary})
+
+
+def test_without_etcd_and_one_node_the_most_advanced_data_start_first(site):
+    """The standby that stopped first lacks the last writes, and the first node of haop.toml is blank."""
+    if site.primary == "db1":
+        site.ok("switchover", "--to", "db3", "--yes")
+    primary = site.primary
+    behind = next(name for name in standbys(site) if name != "db1")
+    with Clients(site) as clients:
+        site.cluster.runtime.stop(behind)
+        clients.await_more()
+        site.cluster.runtime.kill(primary)  # its control file has only the last checkpoint
+        site.cluster.runtime.kill("db1")
+        for host in site.hosts:
+            site.delete(host, f"etcd-{host}")
+        site.delete("h1", "db1")
+        site.ok("up")
+        assert (site.primary, clients.lost(), clients.two_primaries()) == (primary, set(), [])
+    assert "choose primary" in site.ok("events")
+
+
+def test_a_last_primary_whose_host_is_off_is_waited_for(site):
+    primary = site.primary
+    with Clients(site) as clients:
+        site.ok("down")
+        site.machine(primary).power_off()
+        refusal = site.refused("up")
+        assert f"{primary} was the last primary, and its host does not answer" in refusal
+        assert "haop up --accept-loss" in refusal
+        assert not list(site.cluster.engine.observe().reachable)
+        site.machine(primary).start()
+        site.ok("up")
+        assert (site.primary, clients.lost()) == (primary, set())
+
+
+def test_accept_loss_starts_without_it_and_its_data_do_not_come_back_later(site):
+    primary = site.primary
+    site.ok("down")
+    site.machine(primary).power_off()
+    assert site.haop("up", "--accept-loss").returncode == 3
+    site.sql("CREATE TABLE afterwards AS SELECT 1 AS n")
+    site.machine(primary).start()
+    site.ok("down")
+    site.ok("up")
+    assert site.sql("SELECT n FROM afterwards", primary) == [(1,)]
+
+
+def test_etcd_that_most_hosts_have_lost_is_rebuilt_beside_the_primary(site):
+    with Clients(site) as clients:
+        for host in ("h1", "h2"):
+            site.delete(host, f"etcd-{host}")
+        site.ok("up")
+        assert (clients.lost(), clients.two_primaries()) == (set(), [])
+
+
+def test_a_node_that_was_off_gets_the_new_passwords(site):
+    machine = site.machine(standbys(site)[0])
+    machine.power_off()
+    site.rotate_passwords()
+    assert site.haop("up").returncode == 3
+    machine.start()
+    site.ok("up")
+
+
+def test_passwords_can_change_while_the_cluster_is_down(site):
+    site.ok("down")
+    site.rotate_passwords()
+    site.ok("up")
+
+
+def test_an_operator_with_a_former_env_is_told_that(site, tmp_path):
+    own, other = site.root, shutil.copytree(site.root, tmp_path / "other", ignore=shutil.ignore_patterns("*.sock"))
+    site.rotate_passwords()
+    site.ok("up")
+    site.root = other
+    try:
+        found = site.findings()
+    finally:
+        site.root = own
+    assert found.keys() == {"env-outdated", "refuses-haop"}
+    assert "haop join" in found["env-outdated"]["hint"]
+
+
+def test_a_paused_cluster_shuts_down_cleanly_and_up_says_that_it_is_paused(site):
+    primary = site.primary
+    site.ok("guard", "pause")
+    wait_until(lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="it")
+    site.ok("down")
+    assert "Patroni is paused" in site.refused("up")
+    site.ok("guard", "resume")
+    site.ok("up")
+    assert site.primary == primary
+    assert not [line for line in site.cluster.runtime.logs([primary]) if "crash recovery" in line.message]
+
+
+def test_no_empty_database_is_created_where_a_cluster_has_existed(site):
+    site.ok("down")
+    for node, host in site.nodes.items():
+        site.delete(host, node)
+        site.delete(host, f"etcd-{host}")
+    assert "has had a database, but no node has its data" in site.refused("up")
+    site.ok("down", "--volumes", "--yes")
+    site.ok("up")

@@ -1,0 +1,144 @@
+"""Random histories of a cluster over three hosts, while clients write.
+
+`HAOP_SOAK=1 pytest tests/soak/test_hosts.py` runs thirty; each has its seed in its name.
+"""
+
+import random
+import re
+import time
+from contextlib import suppress
+
+import pytest
+
+from haop.errors import DeadlineExceeded
+from tests import support
+from tests.hosts.site import Clients, Site, machines
+
+pytestmark = [
+    pytest.mark.soak_only,
+    pytest.mark.timeout(1200),
+    # docker-py leaves a socket to the garbage collector when a host refuses the connection.
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+
+def down_and_up_with_a_host_late(site, dice):
+    site.ok("down")
+    late = dice.choice([*site.hosts.values()])
+    late.power_off()
+    site.haop("up")
+    late.start()
+
+
+def power_cut(site, dice):
+    for act in ("power_off", "start"):
+        for machine in dice.sample([*site.hosts.values()], len(site.hosts)):
+            getattr(machine, act)()
+            time.sleep(dice.choice((0, 0, 1, 6)))
+
+
+def etcd_lost_on_one(site, dice):
+    host = dice.choice(site.cluster.project.spec.places.voters)
+    site.delete(host, f"etcd-{host}")
+
+
+def etcd_lost_on_all(site, dice):
+    if is_down := dice.choice((False, True)):
+        site.ok("down")
+    for host in site.cluster.project.spec.places.voters:
+        site.delete(host, f"etcd-{host}")
+    if is_down:
+        node = dice.choice([*site.nodes])
+        site.delete(site.nodes[node], node)
+
+
+def host_replaced(site, dice):
+    name = dice.choice([*site.hosts])
+    former, site.hosts[name] = site.hosts[name], site.spare()
+    if dice.choice((False, True)):
+        former.power_off()
+    site.edit()
+    site.haop("up", "--yes", "--prune")
+
+
+def host_renumbered(site, dice):
+    machine = dice.choice([*site.hosts.values()])
+    machine.power_off()
+    machine.renumber(site.number())
+    machine.start()
+    site.edit()
+
+
+def host_added_or_removed(site, dice):
+    if len(site.hosts) == 3:
+        number = site.number()
+        site.hosts[f"h{number}"], site.nodes[f"db{number}"] = site.spare(), f"h{number}"
+        site.edit()
+        site.ok("up", "--yes")
+    if dice.choice((False, True, True)):
+        del site.hosts[site.nodes.pop(dice.choice([*site.nodes]))]
+        site.edit()
+        site.ok("up", "--yes", "--prune")
+
+
+def passwords_rotated_with_a_host_off(site, dice):
+    off = dice.choice([*site.hosts.values()])
+    off.power_off()
+    site.rotate_passwords()
+    site.haop("up")
+    off.start()
+
+
+def node_killed(site, dice):
+    site.cluster.runtime.kill(dice.choice((site.primary, *site.nodes)))
+
+
+EVENTS = (
+    down_and_up_with_a_host_late, power_cut, etcd_lost_on_one, etcd_lost_on_all, host_replaced, host_renumbered,
+    host_added_or_removed, passwords_rotated_with_a_host_off, node_killed,
+)  # fmt: skip
+# A primary may crash in these, and an asynchronous one may have acknowledged what no standby has.
+CRASHES = (power_cut, host_replaced, host_renumbered, passwords_rotated_with_a_host_off, node_killed)
+
+
+def heal(site):
+    """Do what `haop status` says, but never give up data."""
+    for _ in range(4):
+        if not (found := site.findings()):
+            return
+        named = [re.search(r"haop (up|rebuild db\d+|guard resume)\b", each["hint"] or "") for each in found.values()]
+        if command := next((each[1] for each in named if each), None):
+            site.haop(*command.split(), "--yes")
+        else:
+            with suppress(DeadlineExceeded):
+                site.await_health(30)
+    assert site.findings() == {}
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with machines(5) as made:
+        yield made
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_history_over_hosts_loses_nothing_and_ends_healthy(lab, folder, seed):
+    dice, durability = random.Random(seed), ("sync", "async")[seed % 2]
+    for machine in lab:
+        machine.power_off()
+        machine.lose_data()
+    for machine in lab[:3]:
+        machine.start()
+    site, excused = Site(folder, lab, durability), set()
+    try:
+        with Clients(site) as clients:
+            for event in dice.choices(EVENTS, k=3):
+                print(f"--- {event.__name__}", flush=True)
+                event(site, dice)
+                heal(site)
+                if durability == "async" and event in CRASHES:
+                    excused |= clients.lost()
+                assert (clients.lost() - excused, clients.two_primaries()) == (set(), [])
+    except BaseException:
+        support.print_logs(site.cluster)
+        raise

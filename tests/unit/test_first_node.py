@@ -1,0 +1,70 @@
+"""Which node of a Patroni cluster starts first, and when that needs `--accept-loss`."""
+
+import json
+
+import pytest
+
+from haop.engines.patroni.first_node import Data, Memory, most_advanced, risk
+from haop.engines.patroni.stored import Stored
+from haop.errors import Refused
+from haop.model.lsn import Lsn
+
+
+def data(position, timeline=2, **more):
+    return Data(**{"system": "7", "timeline": timeline, "last_record": Lsn(position), **more})
+
+
+ASYNC = Memory(leader="db1", timeline=2)
+SYNC = Memory(leader="db1", timeline=2, synchronous=frozenset({"db2", "db3"}), quorum=1)
+STANDBYS = {"db2": data(5), "db3": data(6)}
+
+
+@pytest.mark.parametrize(
+    ("found", "first"),
+    [
+        ({"db1": data(9, timeline=1, primary=True), "db2": data(5)}, "db2"),
+        ({"db1": data(5), "db2": data(6)}, "db2"),
+        ({"db2": data(5), "db3": data(5, primary=True)}, "db3"),
+        ({"db2": data(5), "db1": data(5)}, "db1"),
+    ],
+    ids=["later timeline", "later record", "a primary's data", "the leader that etcd remembers"],
+)
+def test_the_most_advanced_data_start_first(found, first):
+    assert most_advanced(found, ASYNC) == first
+
+
+def test_nodes_with_different_databases_are_refused():
+    with pytest.raises(Refused, match=r"db1 has 7 .* db2 has 8"):
+        most_advanced({"db1": data(5), "db2": data(9, system="8")}, None)
+
+
+@pytest.mark.parametrize(
+    ("found", "memory", "silent", "gone", "told"),
+    [
+        ({"db1": data(5)}, ASYNC, ["db2"], [], None),
+        (STANDBYS, ASYNC, ["db1"], [], "db1 was the last primary"),
+        ({"db2": data(5, complete=True)}, ASYNC, ["db1"], [], "db1 was the last primary"),
+        (STANDBYS, SYNC, ["db1"], [], None),
+        ({"db2": data(5)}, SYNC, ["db1", "db3"], [], "db1 was the last primary"),
+        ({"db2": data(5)}, SYNC, [], ["db1", "db3"], "the last primary db1"),
+        ({"db1": data(5, primary=True)}, None, ["db2"], [], "db2 may have later data"),
+        ({"db1": data(5, 1, primary=True)}, Memory(), ["db2"], [], None),
+        ({"db1": data(5, 1, primary=True)}, Memory(timeline=2), ["db2"], [], "db2 may have later data"),
+        (STANDBYS, None, [], ["db1"], None),
+        (STANDBYS, ASYNC, [], ["db1"], "the last primary db1"),
+        ({"db2": data(5, complete=True)}, ASYNC, [], ["db1"], None),
+        ({"db2": data(5, 1, complete=True)}, ASYNC, [], ["db1"], "the last primary db1"),
+    ],
+)
+def test_a_start_that_may_lose_writes_is_told(found, memory, silent, gone, told):
+    problem = risk(found, memory, silent=silent, gone=gone)
+    assert (told in problem) if told else (problem is None)
+
+
+def test_the_last_primary_is_read_from_patronis_keys():
+    history = json.dumps([[1, 50331808, "no recovery target specified", "2030-01-01T00:00:00+00:00", "db1"]])
+    sync = json.dumps({"leader": "db1", "sync_standby": "db2,db3", "quorum": 1})
+    assert Stored({"history": history}).memory is None
+    assert Stored({"status": "{}"}).memory == Memory()
+    assert Stored({"status": "{}", "history": history, "sync": "{}"}).memory == ASYNC
+    assert Stored({"status": "{}", "history": history, "sync": sync}).memory == SYNC
