@@ -3,7 +3,7 @@
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -12,8 +12,13 @@ from haop.model.endpoint import Endpoint
 from haop.model.examined import VoterSeen
 from haop.patroni import rest
 
-_SILENT: set[Endpoint] = set()  # asked last: a host that is off costs a timeout for each request
+_SILENT: set[Endpoint] = set()  # they did not answer their last request
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"
+
+
+def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
+    """The order in which to ask them: a host that is off costs a timeout for each request."""
+    return sorted(members, key=lambda member: member in _SILENT)
 
 
 def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -29,7 +34,7 @@ def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str
         ConnectionFailed: none does.
     """
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
-    for member in sorted(members, key=lambda member: member in _SILENT):
+    for member in silent_last(members):
         try:
             answer = rest.ask(member, tls, f"/v3/{what}", method="POST", document=document)
         except ConnectionFailed as error:
@@ -104,7 +109,9 @@ def votes(member: Endpoint, tls: Path, seconds: float = rest.SECONDS) -> bool:
     try:
         answer = rest.ask(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
+        _SILENT.add(member)
         return False
+    _SILENT.discard(member)
     return isinstance(answer.body, dict) and answer.body.get("health") == "true"
 
 

@@ -97,7 +97,10 @@ def _change(
     try:
         return wait_until(accepted, deadline=_CHANGE_SECONDS, pause=0.25, waiting_for=f"etcd to {what} a member")
     except DeadlineExceeded as error:
-        hint = "both ports of etcd must be open between all hosts; then: haop up"
+        hint = (
+            "both ports of etcd must be open between all hosts, and each host must send from its address in haop.toml "
+            "(ip route get OTHER-HOST); then: haop up"
+        )
         raise DeadlineExceeded(f"{error.message}: {reason}", hint=hint) from None
 
 

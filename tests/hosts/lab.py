@@ -89,6 +89,7 @@ class Host:
         self._first = int(wait_until(lambda: children.read_text().strip(), deadline=10, waiting_for="the namespaces"))
         self._network.plug(str(self._number), "eth0", str(self._first))
         wait_until(self._answers, deadline=60, pause=0.05, waiting_for=f"the Docker engine of {self.name}")
+        run(("ip", "neigh", "flush", "to", self.address))  # this machine remembers that nobody was there
 
     def _answers(self) -> bool:
         asked = subprocess.run(("docker", "-H", self.engine, "info"), check=False, capture_output=True)
@@ -136,9 +137,10 @@ class Host:
         self.address = f"{self._network.prefix}.{number}"
 
     def add_address(self, number: int) -> None:
-        """While it is on: it gets another address, and keeps the former one until it is switched off."""
+        """While it is on: it sends from another address, and also answers at the former until it is switched off."""
         self.renumber(number)
         self.run("ip", "addr", "add", f"{self.address}/24", "dev", "eth0")
+        self.run("ip", "route", "replace", f"{self._network.prefix}.0/24", "dev", "eth0", "src", self.address)
 
     def load(self, images: Sequence[str]) -> None:
         """Give it images of this machine's engine."""

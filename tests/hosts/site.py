@@ -46,7 +46,7 @@ class Site:
         self.root, self.name = made.project.root, made.project.spec.name
         self._numbers = itertools.count(max(int(machine.address.rpartition(".")[2]) for machine in machines) + 1)
         self.ok("up")
-        self.sql("CREATE TABLE ledger (n int PRIMARY KEY); GRANT ALL ON ledger TO PUBLIC")
+        self.sql("CREATE TABLE numbers (n int PRIMARY KEY); GRANT ALL ON numbers TO PUBLIC")
         self.sql("CREATE TABLE ballast AS SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n")
 
     @property
@@ -77,6 +77,7 @@ class Site:
         """Write `hosts` and `nodes` into haop.toml."""
         config = self.root / "haop.toml"
         text = re.sub(r"(?m)^\[\[(hosts|nodes)\]\].*\n(?:\w+ = .*\n)+", "", config.read_text())
+        text = re.sub(r"(?m)^hosts = .*", f"hosts = {json.dumps([*self.hosts][:3])}", text)
         for name, machine in self.hosts.items():
             text += f'[[hosts]]\nname = "{name}"\ndocker = "ssh://root@{machine.address}"\n'
             text += f'address = "{machine.address}"\n'
@@ -144,7 +145,7 @@ class Clients:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        self._numbers = itertools.count(site.sql("SELECT coalesce(max(n), 0) + 1 FROM ledger")[0][0])
+        self._numbers = itertools.count(site.sql("SELECT coalesce(max(n), 0) + 1 FROM numbers")[0][0])
         self._over = threading.Event()
         self._threads = [threading.Thread(target=self._write, args=(each,), daemon=True) for each in site.machines]
         self._sessions: list[Session] = []
@@ -169,7 +170,7 @@ class Clients:
         """The acknowledged writes that the primary does not have."""
         self.await_more()
         acknowledged = set(self._acknowledged.copy())
-        return acknowledged - {n for (n,) in self._site.sql("SELECT n FROM ledger")}
+        return acknowledged - {n for (n,) in self._site.sql("SELECT n FROM numbers")}
 
     def two_primaries(self) -> list[tuple[Session, Session]]:
         """Sessions on two machines that took writes at the same time."""
@@ -212,7 +213,7 @@ class Clients:
                 return
         while not self._over.wait(0.02):
             number, begun = next(self._numbers), time.monotonic()
-            link.execute("INSERT INTO ledger VALUES (%s)", [number])
+            link.execute("INSERT INTO numbers VALUES (%s)", [number])
             self._acknowledged[number] = time.monotonic()
             if not session:
                 self._sessions.append(session := Session(machine.name, time.monotonic(), begun))

@@ -48,13 +48,12 @@ def test_up_after_down_starts_the_last_primary_first(haop, shop):
 
 @pytest.mark.core("patroni")
 def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
-    """The last primary does not start, so Patroni promotes the standby."""
+    """The last primary does not start, so the standby is promoted."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     with Writer(shop, []) as writer:
         stopped = down(shop, UNSEEN, volumes=False, say=print)
     start = shop.runtime.start
     with monkeypatch.context() as late:
-        late.setattr("haop.engines.patroni.converging._FIRST_SECONDS", 0)
         late.setattr(shop.runtime, "start", lambda service: None if service.name == primary else start(service))
         up(shop, UNSEEN)
     rows = support.sql(shop, standby, "SELECT n FROM moved", database="shop")

@@ -290,13 +290,13 @@ def test_a_node_that_haop_toml_no_longer_names_is_removed(haop: Haop, shop: Clus
     support.await_health(shop)
 
 
-def test_the_members_of_etcd_cannot_be_moved(haop: Haop, shop: Cluster) -> None:
+def test_the_only_member_of_etcd_cannot_be_moved_while_it_runs(haop: Haop, shop: Cluster) -> None:
     config = shop.project.root / "haop.toml"
     before = config.read_text()
     config.write_text(re.sub(r"(\[etcd\].*?\nport = )\d+", rf"\g<1>{support.free_ports(2)}", before, flags=re.DOTALL))
     done = haop("-C", str(shop.project.root), "up", "--yes")
     config.write_text(before)
-    assert (done.code, "cannot be changed while it has data" in done.err) == (2, True), done.err
+    assert (done.code, "etcd would have no majority" in done.err) == (2, True), done.err
     assert status.observe(shop).health is Health.HEALTHY
 
 

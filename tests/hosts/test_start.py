@@ -22,32 +22,13 @@ def standbys(site):
     return sorted(site.nodes.keys() - {site.primary})
 
 
-def test_without_etcd_and_one_node_the_most_advanced_data_start_first(site):
-    """The standby that stopped first lacks the last writes, and the first node of haop.toml is blank."""
-    if site.primary == "db1":
-        site.ok("switchover", "--to", "db3", "--yes")
-    primary = site.primary
-    behind = next(name for name in standbys(site) if name != "db1")
-    with Clients(site) as clients:
-        site.cluster.runtime.stop(behind)
-        clients.await_more()
-        site.cluster.runtime.kill(primary)  # its control file has only the last checkpoint
-        site.cluster.runtime.kill("db1")
-        for host in site.hosts:
-            site.delete(host, f"etcd-{host}")
-        site.delete("h1", "db1")
-        site.ok("up")
-        assert (site.primary, clients.lost(), clients.two_primaries()) == (primary, set(), [])
-    assert "choose primary" in site.ok("events")
-
-
 def test_a_last_primary_whose_host_is_off_is_waited_for(site):
     primary = site.primary
     with Clients(site) as clients:
         site.ok("down")
         site.machine(primary).power_off()
         refusal = site.refused("up")
-        assert f"{primary} was the last primary, and its host does not answer" in refusal
+        assert f"{primary} does not answer: it may have later data" in refusal
         assert "haop up --accept-loss" in refusal
         assert not list(site.cluster.engine.observe().reachable)
         site.machine(primary).start()

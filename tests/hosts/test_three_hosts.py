@@ -15,7 +15,6 @@ from psycopg.conninfo import make_conninfo
 
 from haop.control import intent
 from haop.engines.base import ignored
-from haop.engines.patroni.services import ETCD_IMAGE
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, status
@@ -26,29 +25,27 @@ from haop.project import load
 from haop.waiting import wait_until
 from tests import support
 from tests.backup.support import take, with_repository, write
-from tests.conftest import Haop, require_hosts
+from tests.conftest import Haop
 from tests.drills.deployments import ON_THREE_HOSTS, REFUSED, obstacles
 from tests.findings import assert_outcome, backup_disk
-from tests.hosts.lab import Host, hosts
-from tests.hosts.support import Writer, examined, image
+from tests.hosts.lab import Host
+from tests.hosts.site import Clients, Site
+from tests.hosts.site import machines as lab_of
+from tests.hosts.support import Writer, examined
 
 # docker-py leaves a socket to the garbage collector when a host refuses the connection.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
-def _images(folder: Path) -> list[str]:
-    return [image(folder / "alone"), ETCD_IMAGE, f"postgres:{support.PATRONI_POSTGRES}"]
-
-
 @pytest.fixture(scope="module")
-def lab() -> Iterator[tuple[Cluster, list[Host]]]:
-    require_hosts()
-    with support.folder() as folder, hosts(3, _images(folder)) as machines:
-        cluster = support.make_project(
-            folder / "shop", runtime="hosts", hosts=[host.option for host in machines], durability="sync", nodes=3
-        )
-        up(cluster, support.Quiet())
-        yield cluster, machines
+def site() -> Iterator[Site]:
+    with lab_of(3) as made, support.folder() as folder:
+        yield Site(folder, made, "sync")
+
+
+@pytest.fixture
+def lab(site: Site) -> tuple[Cluster, list[Host]]:
+    return site.cluster, site.machines
 
 
 @pytest.mark.core("three-hosts")
@@ -121,6 +118,37 @@ def test_a_host_that_is_gone_takes_no_acknowledged_row_with_it(haop: Haop, lab: 
     machine.start()
     wait_until(lambda: cluster.engine.observe().streams(old), deadline=120, waiting_for=f"{old} to stream again")
     support.await_health(cluster)
+
+
+@pytest.mark.core("three-hosts")
+def test_without_etcd_and_one_node_the_most_advanced_data_start_first(site):
+    """The standby that stopped first lacks the last writes, and the first node of haop.toml is blank."""
+    if site.primary == "db1":
+        site.ok("switchover", "--to", "db3", "--yes")
+    primary = site.primary
+    behind = next(name for name in site.nodes if name not in {"db1", primary})
+    with Clients(site) as clients:
+        site.cluster.runtime.stop(behind)
+        clients.await_more()
+        site.cluster.runtime.kill(primary)  # its control file has only the last checkpoint
+        site.cluster.runtime.kill("db1")
+        for host in site.hosts:
+            site.delete(host, f"etcd-{host}")
+        site.delete("h1", "db1")
+        site.ok("up")
+        assert (site.primary, clients.lost(), clients.two_primaries()) == (primary, set(), [])
+    assert "choose primary" in site.ok("events")
+
+
+@pytest.mark.core("three-hosts")
+def test_a_standbys_host_gets_another_address_while_clients_write(site):
+    primary = site.primary
+    with Clients(site) as clients:
+        site.machine(support.standby_of(site.cluster)).add_address(site.number())
+        site.edit()
+        assert {"member-not-in-haop-toml", "etcd-members-differ"} <= site.findings().keys()
+        site.ok("up", "--yes")
+        assert (site.primary, clients.lost()) == (primary, set())
 
 
 def test_a_member_of_etcd_that_has_lost_its_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:

@@ -39,26 +39,31 @@ def test_nodes_with_different_databases_are_refused():
 
 
 @pytest.mark.parametrize(
-    ("found", "memory", "silent", "gone", "told"),
+    ("found", "memory", "silent", "blank", "told"),
     [
         ({"db1": data(5)}, ASYNC, ["db2"], [], None),
-        (STANDBYS, ASYNC, ["db1"], [], "db1 was the last primary"),
-        ({"db2": data(5, complete=True)}, ASYNC, ["db1"], [], "db1 was the last primary"),
+        (STANDBYS, ASYNC, ["db1"], [], "the host of the last primary db1"),
+        ({"db2": data(5, complete=True)}, ASYNC, ["db1"], [], "the host of the last primary db1"),
         (STANDBYS, SYNC, ["db1"], [], None),
-        ({"db2": data(5)}, SYNC, ["db1", "db3"], [], "db1 was the last primary"),
+        ({"db2": data(5)}, SYNC, ["db1", "db3"], [], "the host of the last primary db1"),
         ({"db2": data(5)}, SYNC, [], ["db1", "db3"], "the last primary db1"),
-        ({"db1": data(5, primary=True)}, None, ["db2"], [], "db2 may have later data"),
+        ({"db1": data(5, primary=True)}, None, ["db2"], [], "the host of db2"),
         ({"db1": data(5, 1, primary=True)}, Memory(), ["db2"], [], None),
-        ({"db1": data(5, 1, primary=True)}, Memory(timeline=2), ["db2"], [], "db2 may have later data"),
+        ({"db1": data(5, 1, primary=True)}, Memory(timeline=2), ["db2"], [], "the host of db2"),
         (STANDBYS, None, [], ["db1"], None),
         (STANDBYS, ASYNC, [], ["db1"], "the last primary db1"),
         ({"db2": data(5, complete=True)}, ASYNC, [], ["db1"], None),
         ({"db2": data(5, 1, complete=True)}, ASYNC, [], ["db1"], "the last primary db1"),
     ],
 )
-def test_a_start_that_may_lose_writes_is_told(found, memory, silent, gone, told):
-    problem = risk(found, memory, silent=silent, gone=gone)
+def test_a_start_that_may_lose_writes_is_told(found, memory, silent, blank, told):
+    problem = risk(found, memory, silent=silent, blank=blank, removed=())
     assert (told in problem) if told else (problem is None)
+
+
+def test_a_removed_node_counts_if_etcd_does_not_know_better():
+    assert "db4 may have later data" in risk(STANDBYS, None, silent=(), blank=(), removed=["db4"])
+    assert risk(STANDBYS, SYNC, silent=(), blank=(), removed=["db1"]) is None
 
 
 def test_the_last_primary_is_read_from_patronis_keys():

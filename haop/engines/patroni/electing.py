@@ -102,7 +102,7 @@ class Election:
             )
         if held.silent and not (self._accept_loss and held.blank):
             raise Refused(
-                f"{' and '.join(held.silent)} may have a database already, but cannot be read",
+                f"the host of {' and of '.join(held.silent)} does not answer: it may have a database already",
                 hint="start the hosts that do not answer; to begin with an empty database: haop up --accept-loss",
             )
         name = held.blank[0]
@@ -131,10 +131,9 @@ class Election:
         able = {name: data for name, data in found.items() if name not in self._failed}
         if not able:
             raise NoPrimary(f"{' and '.join(self._failed)} did not start as primary", hint="see why: haop logs")
-        name, removed = first_node.most_advanced(able, memory), self._removed()
-        unread = [each for each in (*held.silent, *(() if memory else removed)) if each not in given_up]
+        name, unread = first_node.most_advanced(able, memory), [each for each in held.silent if each not in given_up]
         ahead = [each for each in found if found[each].position > found[name].position]
-        problem = first_node.risk(found, memory, silent=unread, gone=(*held.blank, *removed, *given_up))
+        problem = first_node.risk(found, memory, silent=unread, blank=(*held.blank, *given_up), removed=self._removed())
         if ahead:
             problem = f"{ahead[0]} has the latest data, but does not start (haop logs --node {ahead[0]})"
         if problem and not self._accept_loss:

@@ -61,7 +61,7 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
         for name in set(names) - lists.keys():
             with suppress(ConnectionFailed):
                 lists[name] = etcd_members.listed_for_peers(voting.endpoints(nodes)[name], nodes.project.tls)
-        return len(lists) == len(names) or (bool(lists) and voting.has_majority(nodes))
+        return len(lists) == len(names) or any(voting.has_majority(nodes, name) for name in lists)
 
     with suppress(DeadlineExceeded):
         wait_until(all_answered, deadline=_LIST_SECONDS, pause=0.1, waiting_for="the members of etcd")

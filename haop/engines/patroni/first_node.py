@@ -53,15 +53,21 @@ def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
 
 
 def risk(
-    found: Mapping[str, Data], memory: Memory | None, *, silent: Collection[str], gone: Collection[str]
+    found: Mapping[str, Data],
+    memory: Memory | None,
+    *,
+    silent: Collection[str],
+    blank: Collection[str],
+    removed: Collection[str],
 ) -> str | None:
     """Why the most advanced of these nodes may lack acknowledged writes; None if nothing says so.
 
     Args:
         found: the data of the nodes that can start.
         memory: None if etcd has lost it.
-        silent: nodes whose data cannot be read.
-        gone: nodes that have no data, or are not in haop.toml.
+        silent: nodes whose hosts do not answer.
+        blank: nodes that have no data.
+        removed: nodes that have data, but are not in haop.toml.
     """
     best = found[most_advanced(found, memory)]
     is_current = memory is not None and best.timeline >= memory.timeline
@@ -70,11 +76,12 @@ def risk(
         if has_primary or len(memory.synchronous & found.keys()) > memory.quorum:
             return None
     if silent:
-        names = " and ".join(sorted(silent))
         if memory and memory.leader in silent:
-            return f"{memory.leader} was the last primary, and its host does not answer: it may have later data"
-        return f"{names} may have later data, but cannot be read"
-    if not memory or (is_current and (best.complete or not gone)):
+            return f"the host of the last primary {memory.leader} does not answer: it may have later data"
+        return f"the host of {' and of '.join(sorted(silent))} does not answer: it may have later data"
+    if removed and not memory:
+        return f"{' and '.join(sorted(removed))} may have later data, but is not in haop.toml"
+    if not memory or (is_current and (best.complete or not (blank or removed))):
         return None
     last = f"the last primary {memory.leader}" if memory.leader else "the last primary"
     return f"the data of {last} are on none of the nodes: its last writes may be missing"

@@ -32,7 +32,8 @@ def urls(nodes: PatroniNodes) -> Mapping[str, str]:
 
 def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
     """Whether etcd accepts writes, as one of its members says, or that one: it says so only if it has a leader."""
-    return any(etcd.votes(place, nodes.project.tls) for name, place in endpoints(nodes).items() if of in {None, name})
+    asked = [endpoints(nodes)[of]] if of else etcd.silent_last(nodes.voters())
+    return any(etcd.votes(place, nodes.project.tls) for place in asked)
 
 
 def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
