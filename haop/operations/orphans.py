@@ -44,8 +44,8 @@ def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
 
 
 def _deleted(cluster: Cluster, name: str) -> str:
-    if name in registry.names():
-        return "deletes its container and its data" if name in registry.keeping_data() else "deletes its container"
+    if (service := name.partition("@")[0]) in registry.names():
+        return "deletes its container and its data" if service in registry.keeping_data() else "deletes its container"
     loss = "; it was primary: writes that only it has are lost" if _was_primary(cluster, name) else ""
     return f"deletes the node, its data and its slot{loss}"
 

@@ -3,7 +3,7 @@
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -76,10 +76,15 @@ def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: 
     ask(members, tls, "kv/txn", {"compare": [free], "success": [write]})
 
 
-def release(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
-    """Delete a key, if it has that text."""
-    same = {"key": _coded(key), "target": "VALUE", "result": "EQUAL", "value": _coded(text)}
-    ask(members, tls, "kv/txn", {"compare": [same], "success": [{"request_delete_range": {"key": _coded(key)}}]})
+def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
+    """Read a key, then ask whether its holder has ended, then delete that revision. Returns whether it is gone."""
+    if not (found := ask(members, tls, "kv/range", {"key": _coded(key)}).get("kvs")):
+        return True
+    if not has_ended(b64decode(found[0]["value"]).decode()):
+        return False
+    same = {"key": _coded(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
+    delete = {"request_delete_range": {"key": _coded(key)}}
+    return bool(ask(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
 
 
 def put(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:

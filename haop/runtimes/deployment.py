@@ -39,11 +39,12 @@ def parse(text: str) -> Deployment:
 
 
 def read(project: Project) -> Deployment:
-    """What this folder knows; nothing before its first `haop up`."""
+    """What this folder knows. Without the file, its events tell whether a release has started the cluster."""
     try:
         return parse((project.state / _FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:
-        return Deployment()
+        done = (event.action for event in project.newest_events() if event.outcome == "done")
+        return Deployment(has_database=next((each for each in done if each in {"up", "down --volumes"}), None) == "up")
 
 
 def write(project: Project, deployment: Deployment) -> None:

@@ -160,7 +160,10 @@ class HostsRuntime(BreakableHosts):
 
     def name_of(self, stray: Stray) -> str:
         """The name under which `state`, `stop` and `remove` take it."""
-        is_taken = not stray.has_data or any(node.name == stray.service for node in self._spec.nodes)
+        named = {*self._spec.sidecars, *(node.name for node in self._spec.nodes)}
+        is_taken = (
+            not stray.has_data or stray.service in named or self._found.get(stray.service) not in {None, stray.stack}
+        )
         name = f"{stray.service}@{stray.stack.host.address}" if is_taken else stray.service
         self._found[name] = stray.stack
         return name

@@ -17,7 +17,7 @@ class Stray(NamedTuple):
 
     stack: HostStack
     service: str
-    has_data: bool  # it is a node, or a service that was removed from haop.toml: only `--prune` deletes it
+    has_data: bool  # a node, a service with a volume, or one that haop.toml lacks: only `--prune` deletes it
 
     @property
     def is_running(self) -> bool:
@@ -51,7 +51,8 @@ class Strays:
         gone = [
             stack.host
             for stack in self._former_stacks()
-            if self._was_moved(stack.host, known) or (_volumes(stack) is not None and stack not in others)
+            if self._was_moved(stack.host, known)
+            or (stack not in others and _volumes(stack) is not None and not self._may_be_current(stack.host))
         ]
         deployment.write(self._project, known.without(gone).with_hosts(stack.host for stack in self._stacks.values()))
 
@@ -81,7 +82,17 @@ class Strays:
         with ThreadPoolExecutor(thread_name_prefix="host") as pool:
             theirs, ours = pool.map(_volumes, former), pool.map(_volumes, self._stacks.values())
             in_use = {volume for volumes in ours for volume in volumes or ()}
-            return [stack for stack, volumes in zip(former, theirs, strict=True) if volumes and not volumes & in_use]
+            others = [stack for stack, volumes in zip(former, theirs, strict=True) if volumes and not volumes & in_use]
+        return [stack for stack in others if not self._may_be_current(stack.host)]
+
+    def _may_be_current(self, former: HostSpec) -> bool:
+        """Whether a host of `haop.toml` with its name or address does not answer, and so cannot be compared."""
+        similar = (
+            each
+            for each in self._stacks.values()
+            if {former.name, former.address} & {each.host.name, each.host.address}
+        )
+        return any(_volumes(stack) is None for stack in similar)
 
     def _on(self, stack: HostStack) -> Sequence[Stray]:
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
@@ -94,7 +105,11 @@ class Strays:
         here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}
         present = {name.removesuffix("-files") for name in orphans.find(stack.containers, spec.name)}
         return [
-            Stray(stack, name, has_data=name not in beside and name not in spec.sidecars)
+            Stray(
+                stack,
+                name,
+                has_data=name not in beside and (name not in spec.sidecars or spec.sidecars[name].keeps_data),
+            )
             for name in sorted(present - here - {host_faults.FAULT})
         ]
 

@@ -211,7 +211,7 @@ class Clients:
         while link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,):
             if self._over.wait(0.2):
                 return
-        while not self._over.wait(0.02):
+        while not self._over.wait(0.05):
             number, begun = next(self._numbers), time.monotonic()
             link.execute("INSERT INTO numbers VALUES (%s)", [number])
             self._acknowledged[number] = time.monotonic()

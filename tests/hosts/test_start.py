@@ -4,6 +4,8 @@ import shutil
 
 import pytest
 
+from haop.engines.base import ignored
+from haop.operations import failover
 from haop.waiting import wait_until
 from tests import support
 from tests.hosts.site import Clients, Site, machines
@@ -94,6 +96,20 @@ def test_a_paused_cluster_shuts_down_cleanly_and_up_says_that_it_is_paused(site)
     site.ok("up")
     assert site.primary == primary
     assert not [line for line in site.cluster.runtime.logs([primary]) if "crash recovery" in line.message]
+
+
+def test_the_last_host_starts_alone_once_an_operator_gives_up_the_others(site):
+    site.ok("down")
+    lost = ["h1", "h2"]
+    for name in lost:
+        site.hosts[name].power_off()
+    assert "haop failover --accept-loss" in site.refused("up", "--accept-loss")
+    assert failover.execute(site.cluster, None, ignored, accept_loss=True, without=lost).node == "db3"
+    assert site.sql("SELECT count(*) FROM ballast") == [(50000,)]
+    for name in lost:
+        site.hosts[name].lose_data()
+        site.hosts[name].start()
+    site.ok("up")
 
 
 def test_no_empty_database_is_created_where_a_cluster_has_existed(site):

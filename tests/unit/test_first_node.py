@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from haop.engines.patroni.first_node import Data, Memory, most_advanced, risk
+from haop.engines.patroni.first_node import Data, Memory, most_advanced, risk, still_given_up
 from haop.engines.patroni.stored import Stored
 from haop.errors import Refused
 from haop.model.lsn import Lsn
@@ -51,6 +51,8 @@ def test_nodes_with_different_databases_are_refused():
         ({"db1": data(5, 1, primary=True)}, Memory(), ["db2"], [], None),
         ({"db1": data(5, 1, primary=True)}, Memory(timeline=2), ["db2"], [], "the host of db2"),
         (STANDBYS, None, [], ["db1"], None),
+        ({"db1": data(5, 1), "db2": data(6)}, ASYNC, ["db3"], [], "the host of db3"),
+        ({"db2": data(5, 1), "db3": data(6)}, SYNC, ["db1"], [], "the host of the last primary db1"),
         (STANDBYS, ASYNC, [], ["db1"], "the last primary db1"),
         ({"db2": data(5, complete=True)}, ASYNC, [], ["db1"], None),
         ({"db2": data(5, 1, complete=True)}, ASYNC, [], ["db1"], "the last primary db1"),
@@ -64,6 +66,12 @@ def test_a_start_that_may_lose_writes_is_told(found, memory, silent, blank, told
 def test_a_removed_node_counts_if_etcd_does_not_know_better():
     assert "db4 may have later data" in risk(STANDBYS, None, silent=(), blank=(), removed=["db4"])
     assert risk(STANDBYS, SYNC, silent=(), blank=(), removed=["db1"]) is None
+    assert "db1@B may have later data" in risk(STANDBYS, ASYNC, silent=(), blank=(), removed=["db1@B"])
+
+
+def test_data_that_were_given_up_count_again_once_their_node_has_rejoined():
+    found = {"db1": data(9, primary=True), "db2": data(5), "db3": data(9, timeline=3, primary=True)}
+    assert still_given_up([*found, "db4"], found, ASYNC) == {"db3", "db4"}
 
 
 def test_the_last_primary_is_read_from_patronis_keys():

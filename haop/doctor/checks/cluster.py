@@ -32,6 +32,7 @@ _POOLED = "A pooler that runs may be paused, refuse the application, or lead to 
 _SUPERUSER = "The pooler gets no verifier of a superuser: with one it could take over the cluster."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
+_HIDDEN = "Patroni may promote a node that no application knows."
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
@@ -168,6 +169,9 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
+    _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),
+    _check("etcd-members-differ", "etcd has the members of haop.toml", _VOTES, runtime="hosts"),
+    _check("env-outdated", ".env is the cluster's", "With former passwords haop cannot log in.", runtime="hosts"),
     _check("images-differ", "all nodes run the same image", _LIBRARY, runtime="compose"),
     _check("out-of-memory", "no container ran out of memory", _MEMORY, runtime="compose"),
     _check(

@@ -87,7 +87,7 @@ class Converging:
         """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
         nodes = self._nodes
         for stray in nodes.hosts.strays.find():
-            if stray.service not in registry.names() and stray.is_running:
+            if (stray.service in nodes.spec.sidecars or stray.service not in registry.names()) and stray.is_running:
                 name = nodes.hosts.name_of(stray)
                 with self._progress.step(f"stop {name}, which is not in haop.toml"):
                     nodes.runtime.stop(name)

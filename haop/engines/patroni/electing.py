@@ -16,6 +16,7 @@ from haop.engines.patroni.first_node import Data
 from haop.engines.patroni.stored import Stored
 from haop.engines.patroni.survey import Survey, survey
 from haop.errors import DeadlineExceeded, NoPrimary, Refused
+from haop.model.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
 from haop.patroni import etcd
 from haop.progress import Progress
@@ -25,9 +26,10 @@ from haop.waiting import wait_until
 
 LEADER_SECONDS = 300.0
 _FIRST_SECONDS = 30.0  # for a node whose data another one has, too
+_ROUNDS = 30  # each node may fail once, and the leader may change
 _KEY_SECONDS = 60  # if haop is killed meanwhile, Patroni chooses after that
 _RACE_SECONDS = 15.0  # for standbys that are running: two of Patroni's loops, and some
-_GIVEN_UP = "given-up"  # the key with the nodes whose later data an operator has given up
+GIVEN_UP = "given-up"  # the key with the nodes whose later data an operator has given up
 _FORGOTTEN = ("status", "sync", "history", "failsafe")  # Patroni's keys that describe one database
 
 
@@ -59,7 +61,9 @@ class Election:
             Refused: writes may be lost; or no node has the database.
             NoPrimary: no node starts.
         """
-        while not self._primary():
+        for _ in range(_ROUNDS):
+            if self._primary():
+                return
             if self._is_led():
                 with self._progress.step("wait for a primary"):
                     wait_until(
@@ -78,22 +82,27 @@ class Election:
                 self._promote(held)
             else:
                 self._create(held)
+        raise NoPrimary("no node stays the leader", hint="see why: haop logs")
 
     def _is_led(self) -> bool:
         """Whether a node that may be running has the leader's key, or creates the database."""
         nodes, keys = self._nodes, stored.read(self._nodes)
-        states = {node.name: nodes.runtime.state(node.name).state for node in nodes.spec.nodes}
+        names = [node.name for node in nodes.spec.nodes]
         if not keys.leader:
-            return keys.system == "" and State.RUNNING in states.values()
-        if keys.leader in keys.misplaced(nodes.spec) or states.get(keys.leader) not in {State.STOPPED, State.ABSENT}:
-            return True
-        etcd.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), keys.leader)
-        return False
+            return keys.system == "" and any(nodes.runtime.state(name).state is State.RUNNING for name in names)
+
+        def has_ended(leader: str) -> bool:
+            is_known = leader in names and leader not in keys.misplaced(nodes.spec)
+            return is_known and nodes.runtime.state(leader).state in {State.STOPPED, State.ABSENT}
+
+        return not etcd.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), has_ended)
 
     def _create(self, held: Survey) -> None:
         """Have the first node create the database, if the cluster never had one."""
         nodes = self._nodes
-        if stored.read(nodes).system or deployment.read(nodes.project).has_database or self._removed():
+        for name, reason in held.damaged.items():
+            raise NoPrimary(f"the data of {name} cannot be read: {reason}", hint="restore them: haop up --from-backup")
+        if stored.read(nodes).system or deployment.read(nodes.project).has_database or removed_nodes(nodes):
             where = f"; the host of {' and '.join(held.silent)} does not answer" if held.silent else ""
             raise Refused(
                 f"this cluster has had a database, but no node has its data{where}",
@@ -107,6 +116,7 @@ class Election:
             )
         name = held.blank[0]
         nodes.runtime.stop(name)
+        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key("initialize"))  # empty, if a first start was killed
         nodes.hosts.write_files(nodes.services(new=True)[name])
         try:
             with self._progress.step(f"start {name}, with a new database"):
@@ -125,33 +135,33 @@ class Election:
     def _promote(self, held: Survey) -> None:
         """Make the most advanced node the primary. If it does not start, the next call takes another one."""
         nodes, keys = self._nodes, stored.read(self._nodes)
-        given_up = set(keys.document(_GIVEN_UP) or ())
+        memory = keys.memory if keys.system in {data.system for data in held.found.values()} else None
+        given_up = first_node.still_given_up(keys.document(GIVEN_UP) or (), held.found, memory)
         found = {name: data for name, data in held.found.items() if name not in given_up} or held.found
-        memory = keys.memory if keys.system in {data.system for data in found.values()} else None
         able = {name: data for name, data in found.items() if name not in self._failed}
         if not able:
             raise NoPrimary(f"{' and '.join(self._failed)} did not start as primary", hint="see why: haop logs")
-        name, unread = first_node.most_advanced(able, memory), [each for each in held.silent if each not in given_up]
-        ahead = [each for each in found if found[each].position > found[name].position]
-        problem = first_node.risk(found, memory, silent=unread, blank=(*held.blank, *given_up), removed=self._removed())
-        if ahead:
+        name = first_node.most_advanced(able, memory)
+        unread, removed = {*held.silent, *held.damaged} - given_up, {*removed_nodes(nodes)} - given_up
+        problem = first_node.risk(found, memory, silent=unread, blank=(*held.blank, *given_up), removed=removed)
+        if problem and (damaged := sorted(unread & held.damaged.keys())):
+            problem = f"{damaged[0]} may have later data, but they cannot be read: {held.damaged[damaged[0]]}"
+        if ahead := [each for each in found if found[each].position > found[name].position]:
             problem = f"{ahead[0]} has the latest data, but does not start (haop logs --node {ahead[0]})"
         if problem and not self._accept_loss:
             if self._has_promoted_by_itself():
                 return
             again = "start the hosts that do not answer, then haop up; " if held.silent else ""
+            again += "put that node back into haop.toml; " if removed and not held.silent else ""
             raise Refused(problem, hint=f"{again}to go on with {name} and lose such writes: haop up --accept-loss")
         if problem:
-            etcd.write(
-                nodes.voters(), nodes.project.tls, nodes.key(_GIVEN_UP), dict.fromkeys({*given_up, *unread, *ahead})
-            )
+            lost = dict.fromkeys({*given_up, *unread, *removed, *ahead})
+            etcd.write(nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP), lost)
         self._introduce(keys, found[name])
         is_spare = sum(data.position == found[name].position for data in able.values()) > 1
-        self._lead(name, found[name], problem, _FIRST_SECONDS if is_spare else LEADER_SECONDS)
-
-    def _removed(self) -> Collection[str]:
-        """The nodes that haop.toml no longer has, or has on another host."""
-        return [name for name in self._nodes.runtime.orphans() if name not in registry.names()]
+        # `--accept-loss` that was given for another reason does not give up a node that is only slow.
+        may_skip = is_spare or (self._accept_loss and not problem and len(able) > 1)
+        self._lead(name, found[name], problem, _FIRST_SECONDS if is_spare else LEADER_SECONDS, may_skip=may_skip)
 
     def _has_promoted_by_itself(self) -> bool:
         """Whether Patroni is just failing over to a standby that is running, as it would without haop."""
@@ -170,7 +180,7 @@ class Election:
                 etcd.delete(members, tls, key(name))
             etcd.put(members, tls, key("initialize"), data.system)
 
-    def _lead(self, name: str, data: Data, accepted: str | None, seconds: float) -> None:
+    def _lead(self, name: str, data: Data, accepted: str | None, seconds: float, *, may_skip: bool) -> None:
         """Start a node with the leader's key: Patroni then promotes it without a race."""
         nodes, claimed_at = self._nodes, 0.0
 
@@ -186,7 +196,10 @@ class Election:
             with self._progress.step(f"start {name}, {role}"):
                 self._start(name)  # first: a watcher deletes the key of a container that is not running
                 primary = wait_until(leads, deadline=seconds, pause=0.1, waiting_for=f"{name} to be the primary")
-        except (DeadlineExceeded, NoPrimary):
+        except (DeadlineExceeded, NoPrimary) as error:
+            if isinstance(error, DeadlineExceeded) and not may_skip:
+                hint = f"it may still be replaying its WAL: haop logs --node {name}, then haop up again; "
+                raise NoPrimary(error.message, hint=f"{hint}if it cannot start: haop up --accept-loss") from None
             self._failed.append(name)
             nodes.runtime.stop(name)
             return
@@ -206,8 +219,14 @@ class Election:
         return self._primary()
 
 
+def removed_nodes(nodes: PatroniNodes) -> list[str]:
+    """The nodes that haop.toml no longer has, or has on another host."""
+    others = (name for name in nodes.runtime.orphans() if name.partition("@")[0] not in registry.names())
+    return [name for name in others if not name.startswith((VOTER, WATCHER, PROXY))]
+
+
 def take_back(nodes: PatroniNodes, streaming: Collection[str]) -> None:
     """Nodes whose data were given up count again once they stream."""
-    members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(_GIVEN_UP)
+    members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP)
     if given_up := etcd.read(members, tls, key):
         etcd.write(members, tls, key, {name: None for name in given_up if name not in streaming})

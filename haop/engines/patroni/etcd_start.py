@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 
 from haop.control.audit import record
-from haop.engines.patroni import voting
+from haop.engines.patroni import electing, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.model.hosts import VOTER
@@ -37,14 +37,21 @@ def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progre
                 nodes.runtime.start(services[name])
     with progress.step("wait for etcd"):
         lists = {} if not due and voting.has_majority(nodes) else _lists(nodes, with_data)
-        urls = voting.urls(nodes)
-        if lists and not any(is_majority({urls[name] for name in with_data}, each) for each in lists.values()):
-            _recover(nodes, services, lists, answering, progress)
+        if lists and not _can_agree(nodes, lists, with_data):
+            silent = [name for name in states if name not in answering]  # their etcd may answer although ssh does not
+            if not _can_agree(nodes, lists, [*with_data, *(name for name in silent if _list(nodes, name))]):
+                _recover(nodes, services, lists, answering, progress)
         voting.await_majority(nodes)
     return due
 
 
-def is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
+def _can_agree(nodes: PatroniNodes, lists: Mapping[str, Sequence[Member]], names: Collection[str]) -> bool:
+    """Whether these members, at their addresses of haop.toml, are a majority of what one of them knows."""
+    urls = voting.urls(nodes)
+    return any(_is_majority({urls[name] for name in names}, members) for members in lists.values())
+
+
+def _is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
     """Whether the members at these addresses are a majority."""
     voters = [member for member in members if member.votes]
     return 2 * sum(member.url in urls for member in voters) > len(voters)
@@ -59,13 +66,19 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
 
     def all_answered() -> bool:
         for name in set(names) - lists.keys():
-            with suppress(ConnectionFailed):
-                lists[name] = etcd_members.listed_for_peers(voting.endpoints(nodes)[name], nodes.project.tls)
+            if members := _list(nodes, name):
+                lists[name] = members
         return len(lists) == len(names) or any(voting.has_majority(nodes, name) for name in lists)
 
     with suppress(DeadlineExceeded):
         wait_until(all_answered, deadline=_LIST_SECONDS, pause=0.1, waiting_for="the members of etcd")
     return lists
+
+
+def _list(nodes: PatroniNodes, name: str) -> Sequence[Member]:
+    with suppress(ConnectionFailed):
+        return etcd_members.listed_for_peers(voting.endpoints(nodes)[name], nodes.project.tls)
+    return ()
 
 
 def _recover(
@@ -82,13 +95,14 @@ def _recover(
     reached = {*lists, *(stray.service for stray in strays)}
     addresses = {urls[name] for name in answering}
     lost = [each for each in lists[first] if f"{VOTER}{each.name}" not in reached and each.url not in addresses]
-    if is_majority({each.url for each in lost}, lists[first]):
+    if _is_majority({each.url for each in lost}, lists[first]):
         raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_GIVE_UP)
     for stray in strays:
         nodes.runtime.stop(nodes.hosts.name_of(stray))
     go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
-    # This member may have missed the last promotion: without this key the next primary is chosen by the data alone.
-    etcd.delete(nodes.voters(), nodes.project.tls, nodes.key("status"))
+    # This member may have missed the last promotion: without these keys the next primary is chosen by the data alone.
+    for key in ("status", electing.GIVEN_UP):
+        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
     record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
 
 
@@ -101,12 +115,14 @@ def go_on_alone(nodes: PatroniNodes, service: Service, others: Collection[str], 
     place, url = [voting.endpoints(nodes)[name]], voting.urls(nodes)[name]
     with progress.step(f"{name} goes on without the others"):
         for other in others:
-            nodes.runtime.remove(other)
+            nodes.runtime.stop(other)
         with voting.started_with(nodes, service, {"force-new-cluster": True}):
             voting.await_majority(nodes, name)
         (alone,) = etcd_members.listed(place, tls)
         if alone.url != url:
             etcd_members.move(place, tls, alone, url)
+        for other in others:
+            nodes.runtime.remove(other)
 
 
 def _begin(
@@ -117,8 +133,11 @@ def _begin(
         silent = " and ".join(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in answering)
         raise Refused(f"{silent} do not answer: without them etcd has no majority", hint="start them; then: haop up")
     new = {"initial-cluster-state": "new", "initial-cluster-token": f"{nodes.spec.name}-{secrets.token_hex(4)}"}
-    for node in nodes.observe().standbys:  # they would find no leader in it, and race with the primary
-        nodes.runtime.stop(node.name)
+    observed = nodes.observe()
+    primaries = {node.name for node in (*observed.primaries, observed.refusing_primary) if node}
+    for node in observed.nodes:  # they would find no leader in it, and race with the primary
+        if node.service.state is State.RUNNING and node.name not in primaries:
+            nodes.runtime.stop(node.name)
     with ExitStack() as started:
         with progress.step(f"start {', '.join(answering)}"):
             for name in answering:

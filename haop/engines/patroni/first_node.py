@@ -46,7 +46,7 @@ def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
         each = ", ".join(f"{name} has {data.system} ({data})" for name, data in found.items())
         raise Refused(
             f"the nodes have different databases, by their system identifiers: {each}",
-            hint="haop down; on the host of each node with the wrong one: docker volume rm CLUSTER_NODE; then haop up",
+            hint="haop down; on its host, delete the volume of each node with the wrong one; then haop up",
         )
     leader = memory.leader if memory else None
     return max(found, key=lambda name: (found[name].position, found[name].primary, name == leader))
@@ -72,16 +72,33 @@ def risk(
     best = found[most_advanced(found, memory)]
     is_current = memory is not None and best.timeline >= memory.timeline
     if memory and is_current:
-        has_primary = memory.leader in found if memory.leader else best.primary
-        if has_primary or len(memory.synchronous & found.keys()) > memory.quorum:
+        current = {name for name, data in found.items() if data.timeline >= memory.timeline}  # no former copy of a node
+        has_primary = memory.leader in current if memory.leader else best.primary
+        if has_primary or len(memory.synchronous & current) > memory.quorum:
             return None
     if silent:
-        if memory and memory.leader in silent:
-            return f"the host of the last primary {memory.leader} does not answer: it may have later data"
-        return f"the host of {' and of '.join(sorted(silent))} does not answer: it may have later data"
-    if removed and not memory:
-        return f"{' and '.join(sorted(removed))} may have later data, but is not in haop.toml"
-    if not memory or (is_current and (best.complete or not (blank or removed))):
+        who = (
+            f"the last primary {memory.leader}"
+            if memory and memory.leader in silent
+            else " and of ".join(sorted(silent))
+        )
+        return f"the host of {who} does not answer: it may have later data"
+    if memory and is_current and (best.complete or not (blank or removed)):
+        return None
+    if removed:
+        return f"{' and '.join(sorted(removed))} may have later data, but haop.toml does not have that node there"
+    if not memory:
         return None
     last = f"the last primary {memory.leader}" if memory.leader else "the last primary"
     return f"the data of {last} are on none of the nodes: its last writes may be missing"
+
+
+def still_given_up(given_up: Collection[str], found: Mapping[str, Data], memory: Memory | None) -> set[str]:
+    """Of the nodes whose data an operator has given up, those that have not rejoined since."""
+
+    def has_rejoined(name: str) -> bool:
+        data = found.get(name)
+        follows = memory and data and not data.primary and data.timeline == memory.timeline
+        return bool(follows or (memory and name == memory.leader))
+
+    return {name for name in given_up if not has_rejoined(name)}

@@ -48,6 +48,10 @@ def changes(
             steps += [each for each in leaving if each not in steps and (each.url == url or name == VOTER + each.name)]
             steps.append(name)
     steps += [member for member in leaving if member not in steps]
+    absent = [name for name in wanted if name in silent and name not in staying]
+    if absent and (living := [member for member in leaving if member in alive and member.votes]):
+        hint = "correct that host in haop.toml, or start it"
+        raise Refused(f"the member of etcd on {living[0].name} stays: {absent[0]} does not answer", hint=hint)
     voters, working = sum(member.votes for member in members), sum(member.votes for member in alive)
     for step in steps:
         if isinstance(step, str):

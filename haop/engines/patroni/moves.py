@@ -8,6 +8,9 @@ from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
 from haop.engines.choosing import choose
 from haop.engines.patroni import surviving
 from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.converging import Converging
+from haop.engines.patroni.first_node import most_advanced
+from haop.engines.patroni.survey import survey
 from haop.errors import NoPrimary, Refused
 from haop.model.service import State
 from haop.model.status import Reachable
@@ -74,8 +77,11 @@ class Failover:
                 hint="if they are lost for good: haop failover --accept-loss; else start them",
             )
         able = [node for node in status.standbys if self._to in {None, node.name}]
+        if not able and lost and not self._to and (found := survey(self._nodes).found):
+            return Promotion(most_advanced(found, None), (), without=lost)
         if not able:
-            raise NoPrimary(f"{self._to or 'no standby'} does not answer: there is nothing to promote", hint="haop up")
+            silent = f"{self._to} does not answer" if self._to else "no standby answers"
+            raise NoPrimary(f"{silent}: there is nothing to promote", hint="haop up")
         if not self._accept_loss:
             raise Refused(
                 "Patroni promotes a standby by itself, unless that would lose writes",
@@ -88,7 +94,10 @@ class Failover:
         plan = self.plan
         if plan.without:
             surviving.go_on(self._nodes, progress)
-            surviving.await_end_of_lease(self._nodes)
+            if self._nodes.observe().standbys:
+                surviving.await_end_of_lease(self._nodes)
+            else:  # it was stopped, or has started while etcd had no majority
+                Converging(self._nodes, self._nodes.services(), progress, accept_loss=True).run()
             note("goes on without " + " and ".join(plan.without), "etcd")
         if self._nodes.observe().primary:  # Patroni was as quick
             return plan

@@ -4,6 +4,7 @@ Until then the files on each host still say where its services listen.
 """
 
 import json
+import socket
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -12,19 +13,20 @@ from typing import Any
 
 from haop.control.audit import audited
 from haop.engines.base import Note, Switch
-from haop.engines.patroni import shutdown, stored, voting
+from haop.engines.patroni import shared_settings, shutdown, stored, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.moves import await_primary
 from haop.engines.patroni.stored import Stored
 from haop.errors import ConnectionFailed, HostSilent, Refused
 from haop.model.hosts import VOTER
-from haop.model.service import ServiceState, State
+from haop.model.service import State
 from haop.patroni import etcd
 from haop.progress import Progress
 from haop.runtimes import deployment
 from haop.runtimes.host_stack import FILES
 
 _HOSTS = "hosts"  # the key of the deployment in etcd, for other operators
+_CONNECT_SECONDS = 5.0
 _FEWER = "change one host at a time; or first stop the cluster with its former haop.toml: haop down"
 
 
@@ -41,13 +43,20 @@ class Rearrangement:
         Raises:
             Refused: a new host does not answer, or the majority or the primary would be at risk.
         """
-        if known := self._stored.keys.get(_HOSTS):
-            own = deployment.read(self._nodes.project)
-            deployment.write(self._nodes.project, own.with_hosts(deployment.parse(known).with_hosts(own.hosts).hosts))
+        self._learn()
         self._require_new_hosts()
-        self._require_majority()
-        switch = self._switch
-        return (f"switch over {switch}: haop.toml removes {switch.old}, or moves it",) if switch else ()
+        lines = [f"remove {name} from etcd: haop.toml removes its host, or moves it" for name in self._leaving()]
+        if switch := self._switch:
+            lines.insert(0, f"switch over {switch}: haop.toml removes {switch.old}, or moves it")
+        if (switch or self._moved_nodes) and shared_settings.is_paused(self._nodes):
+            raise Refused("Patroni is paused, so it cannot move a node", hint="haop guard resume, then haop up")
+        return lines
+
+    def _learn(self) -> None:
+        """Add what other operators know of the deployment."""
+        if text := self._stored.keys.get(_HOSTS):
+            own = deployment.read(self._nodes.project)
+            deployment.write(self._nodes.project, deployment.parse(text).with_hosts(own.hosts))
 
     def run(self, progress: Progress, note: Note) -> None:  # noqa: ARG002 - no drill measures it
         """Switch over, if necessary, and stop those nodes; `haop up` starts them at their new addresses."""
@@ -101,13 +110,24 @@ class Rearrangement:
 
     def _require_new_hosts(self) -> None:
         """A mistyped host must not cost the cluster the one that it replaces."""
-        nodes, known = self._nodes, {host.docker for host in deployment.read(self._nodes.project).hosts}
+        nodes, known = self._nodes, deployment.read(self._nodes.project).hosts
         assert nodes.spec.places
-        for host in nodes.spec.places.hosts:
-            if known and host.docker not in known and (found := self._state(host.name)).state is State.UNKNOWN:
-                raise Refused(str(found.remark), hint=f"correct {host.name} in haop.toml, or start that machine")
+        for host in (host for host in nodes.spec.places.hosts if known and host not in known):
+            hint = f"correct {host.name} in haop.toml, or start that machine"
+            if (found := nodes.runtime.state(f"{VOTER}{host.name}")).state is State.UNKNOWN:
+                raise Refused(str(found.remark), hint=hint)
+            if host.name not in nodes.spec.places.voters:
+                continue
+            try:
+                socket.create_connection((host.address, nodes.spec.places.etcd_port), _CONNECT_SECONDS).close()
+            except ConnectionRefusedError:
+                continue  # a machine is there
+            except OSError as error:
+                problem = f"port {nodes.spec.places.etcd_port} of {host.address} cannot be reached: {error}"
+                raise Refused(problem, hint=f"{hint}; or open that port in its firewall") from None
 
-    def _require_majority(self) -> None:
+    def _leaving(self) -> Sequence[str]:
+        """The running members of etcd that leave or move, if the others keep a majority."""
         nodes, urls = self._nodes, voting.urls(self._nodes)
         running = {name: settings for name in urls if (settings := self._settings(name, voting.SETTINGS))}
         staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
@@ -116,7 +136,7 @@ class Rearrangement:
         )
         leaving = sorted({*running.keys() - staying, *(stray.service for stray in strays if stray.is_running)})
         if not leaving:
-            return
+            return ()
         names = " and ".join(leaving)
         if silent := [name for name in urls if nodes.runtime.state(name).state is State.UNKNOWN]:
             hint = "start that host, or first replace it alone"
@@ -127,9 +147,7 @@ class Rearrangement:
         # A member that keeps its name must leave before it joins again.
         if not staying or len(staying) <= len(urls.keys() & leaving):
             raise Refused(f"{names} cannot leave or move at once: etcd would have no majority", hint=_FEWER)
-
-    def _state(self, host: str) -> ServiceState:
-        return self._nodes.runtime.state(f"{VOTER}{host}")
+        return leaving
 
     def _settings(self, service: str, file: PurePosixPath) -> Mapping[str, Any] | None:
         """The settings of a service that is running, or that Docker keeps restarting."""

@@ -7,6 +7,7 @@ down in etcd first: whoever starts the cluster next completes it before a node s
 from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
+from haop.engines.patroni import electing
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
 from haop.engines.patroni.survey import run_beside
@@ -17,7 +18,7 @@ from haop.patroni import etcd
 from haop.postgres import control
 from haop.runtimes.base import RESTORED
 
-_REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe", "given-up")  # Patroni's keys
+_REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
 # The clone of a node that is gone needs its space. A client of Docker does not wait long for silence.
 _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
 
@@ -63,5 +64,6 @@ def complete(nodes: PatroniNodes) -> None:
     etcd.put(members, tls, nodes.key("initialize"), plan["system"])
     if etcd.read(members, tls, nodes.key("config")) is None:
         etcd.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
+    etcd.write(members, tls, nodes.key(electing.GIVEN_UP), dict.fromkeys(electing.removed_nodes(nodes)))
     for name in (*_REMEMBERED, "restoring"):
         etcd.delete(members, tls, nodes.key(name))

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from haop.docker.apart import run_apart
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.first_node import Data
-from haop.errors import HostSilent
+from haop.errors import HaopError, HostSilent
 from haop.model.containers import layout
 from haop.model.lsn import Lsn
 from haop.model.service import State
@@ -20,6 +20,7 @@ _LAST_RECORD = r"""
 cd "$PGDATA/pg_wal"
 last() { pg_waldump "$@" 2> /dev/null | grep '^rmgr: ' | tail -n 1; }
 for segment in $(ls -r | grep -E '^[0-9A-F]{24}$'); do
+    echo  # a client of Docker does not wait long for silence
     start=$(last "$segment" | sed 's/.* lsn: \([^,]*\), prev .*/\1/')
     if [ -n "$start" ]; then
         timeline=$((0x$(echo "$segment" | cut -c 1-8)))
@@ -38,11 +39,13 @@ class Survey:
     found: dict[str, Data] = field(default_factory=dict)
     blank: list[str] = field(default_factory=list)
     silent: list[str] = field(default_factory=list)
+    damaged: dict[str, str] = field(default_factory=dict)  # with the reason why they cannot be read
 
 
 def survey(nodes: PatroniNodes) -> Survey:
     """Read all hosts at once."""
     names, read = [node.name for node in nodes.spec.nodes], dict[str, Data | None]()
+    damaged: dict[str, str] = {}
 
     def read_host(host: str) -> None:
         for name in (name for name in names if nodes.spec.host_of(name) == host):
@@ -51,13 +54,16 @@ def survey(nodes: PatroniNodes) -> Survey:
                     read[name] = _data(nodes, name)
             except HostSilent:
                 return
+            except HaopError as error:
+                damaged[name] = error.message
 
     with ThreadPoolExecutor(thread_name_prefix="survey") as pool:
         list(pool.map(read_host, {*map(nodes.spec.host_of, names)}))
     return Survey(
         found={name: data for name in names if (data := read.get(name))},
         blank=[name for name in names if name in read and not read[name]],
-        silent=[name for name in names if name not in read],
+        silent=[name for name in names if name not in read and name not in damaged],
+        damaged=damaged,
     )
 
 
@@ -67,7 +73,7 @@ def _data(nodes: PatroniNodes, name: str) -> Data | None:
         return None
     state = control.parse(content)
     timeline, last, complete = state.timeline, state.checkpoint, state.clean
-    if not state.clean and (record := _RECORD.match(run_beside(nodes, name, _LAST_RECORD))):
+    if not state.clean and (record := _RECORD.search(run_beside(nodes, name, _LAST_RECORD))):
         timeline, last, complete = int(record[1]), Lsn.parse(record[2]), record[3] == "CHECKPOINT_SHUTDOWN"
     return Data(system=state.system, timeline=timeline, last_record=last, primary=not state.standby, complete=complete)
 
