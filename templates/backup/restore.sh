@@ -118,7 +118,7 @@ extract() {  # ID, where to
             refuse "backup $1 is damaged: its archive or its manifest differs from the checksums"
         fi
         cp "$backups/$1/backup_manifest" "$2/"
-        { unpack "$archive" || : >"$private/unsound"; } 2>"$private/log" | tar -xf - -C "$2" 2>>"$private/log" &
+        { unpack "$archive" || : >"$private/unsound"; } 2>"$private/log" | untar "$2" 2>>"$private/log" &
     else
         cp -R "$backups/$1/." "$2" 2>"$private/log" &
     fi
@@ -128,6 +128,16 @@ extract() {  # ID, where to
     if ! head -c 1048576 /dev/zero 2>/dev/null >"$2/room"; then refuse "the disk of $folder is full: free some space"; fi
     echo "damaged $1" >&2
     refuse "backup $1 is damaged: $(reason "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
+}
+
+# With blocks of 10 KiB and a pipe of 64 KiB, tar and zstd spend half of the time on waking each other. BusyBox ignores the
+# variable, and Alpine has no Perl: there it only takes longer.
+untar() {  # where to; replaces its shell, so that `paced` can stop it
+    if [ -z "$gentle" ]; then
+        export TAR_OPTIONS=--blocking-factor=128
+        perl -e 'fcntl STDIN, 1031, 1048576' 2>/dev/null || true  # F_SETPIPE_SZ
+    fi
+    exec tar -xf - -C "$1"
 }
 
 # What nobody waits for leaves processors and disk to the cluster.

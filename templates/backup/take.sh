@@ -50,8 +50,9 @@ copy() {  # the kind of server, further options
     shift
     set -- --no-password --dbname "$(any "$from")" --format tar --checkpoint fast --wal-method none --label "$id" --no-sync "$@"
     rm -rf "$new"
-    # The server spends less on compressing the data than on encrypting them for the way. Not every build has zstd.
-    if [ "$packed" != zst ] || ! "${bin}pg_basebackup" --pgdata "$new" --compress server-zstd:3 "$@" 2>/dev/null; then
+    # The server spends less on compressing the data than on encrypting them for the way, and with a worker it reads on
+    # meanwhile. Not every build has zstd.
+    if [ "$packed" != zst ] || ! "${bin}pg_basebackup" --pgdata "$new" --compress server-zstd:level=3,workers=1 "$@" 2>/dev/null; then
         copy_through_pipes "$@" || return 1
     fi
     sums=$(checksums "$new") && printf '%s\n' "$sums" >"$new/checksums"
