@@ -15,6 +15,7 @@ from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.waiting import wait_until
 from tests import support
+from tests.compose import stacks
 from tests.conftest import REQUIRED
 
 
@@ -83,13 +84,16 @@ def await_writes(at_work: Sequence[Client]) -> None:
 
 @contextmanager
 def pooled(
-    runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None, postgres: int | None = None
-) -> Iterator[Cluster]:
-    """A running cluster with a pooler that answers, and a table `pooled`."""
+    runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None, postgres: int | None = None,
+    stand_in: str | None = None,
+) -> Iterator[Cluster]:  # fmt: skip
+    """A running cluster with a pooler that answers, and a table `pooled`; `stand_in` is a folder of tests/images."""
     with support.folder() as folder:
         made = support.make_project(
             folder / "shop", runtime=runtime, guard=guard, parameters=parameters, postgres=postgres
         )
+        if stand_in:
+            stacks.with_image(made, stacks.stand_in(stand_in))
         config = made.project.root / "haop.toml"
         config.write_text(config.read_text() + pooler_table(runtime))
         with support.running(Cluster.of(load(made.project.root))) as cluster:

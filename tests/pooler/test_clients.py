@@ -39,7 +39,8 @@ def shop(request):
         require(18, runtime)
         if "postgres:17" not in support.compose_images():
             pytest.skip("the image postgres:17 is not on this machine")
-    with pooled(runtime, postgres=require(int(major), runtime)) as cluster:
+    stand_in = "old-pgbouncer" if request.param == "compose-15" else None
+    with pooled(runtime, postgres=require(int(major), runtime), stand_in=stand_in) as cluster:
         administer(cluster, 'CREATE DATABASE "Other-db.2 ""b""" OWNER shop TEMPLATE template0')
         administer(cluster, "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC", OTHER)
         administer(cluster, "GRANT CONNECT ON DATABASE postgres, shop TO PUBLIC")

@@ -5,25 +5,18 @@ import json
 import psycopg
 import pytest
 
-from haop.operations.cluster import Cluster
-from haop.project import load
-from tests import support
 from tests.conftest import require
-from tests.pooler.support import pooler_table, through, version
+from tests.pooler.support import pooled, through, version
 
 CODE = "pooler-prepared-statements"
 
 
 @pytest.fixture(scope="module")
 def shop(runtime):
-    """The image of 15 is Debian 12's, with PgBouncer 1.18."""
-    with support.folder() as folder:
-        postgres = require(15, runtime) if runtime == "compose" else None
-        root = support.make_project(folder / "shop", runtime=runtime, postgres=postgres).project.root
-        config = root / "haop.toml"
-        config.write_text(f"{config.read_text()}{pooler_table(runtime)}")
-        with support.running(Cluster.of(load(root))) as cluster:
-            yield cluster
+    """On Compose with Debian 12's own PgBouncer, 1.18."""
+    postgres, stand_in = (require(15, runtime), "old-pgbouncer") if runtime == "compose" else (None, None)
+    with pooled(runtime, postgres=postgres, stand_in=stand_in) as cluster:
+        yield cluster
 
 
 def is_old(cluster):
