@@ -3,7 +3,7 @@
 import json
 import secrets
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -23,6 +23,7 @@ from haop.sidecars.registry import KINDS
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
 _LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"
 _LOCALE_OLDER = "--locale=C.UTF-8"
+_ROLES = Path(__file__).parent / "postgres/sql/roles.sql"
 
 
 def locale(postgres: int) -> str:
@@ -91,12 +92,13 @@ def compose(
         "owner": spec.owner,
         "own_parameters": sorted(OWN_PARAMETERS),
         "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
+        "patroni": False,
     }
     names = ["compose.yaml", "health.sh", "init_scripts.sh", "new_cluster.sh"]
     names += ["endpoint/service.yaml"] if spec.guests else []
-    roles = {"roles.sql": (Path(__file__).parent / "postgres/sql/roles.sql").read_text(encoding="utf-8")}
     copies = {name: path for service in services.values() for name, path in service.files.items()}
-    return {**_rendered(names, values), **roles, **{n: path.read_text(encoding="utf-8") for n, path in copies.items()}}
+    texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
+    return {**_rendered(names, values), **texts}
 
 
 def hosts(spec: ClusterSpec, placed: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
@@ -114,6 +116,22 @@ def hosts(spec: ClusterSpec, placed: Mapping[str, Mapping[str, Service]]) -> dic
         for service in services.values():
             files |= {name: path.read_text(encoding="utf-8") for name, path in service.files.items()}
     return files
+
+
+def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, object]) -> dict[str, str]:
+    """The files with which a node of Patroni runs init scripts, by name.
+
+    Args:
+        spec: the cluster as `haop.toml` declares it.
+        shared: the settings that Patroni makes.
+        more: the values of `initdb.sh`.
+    """
+    values = {
+        "cluster": spec.name, "database": spec.database, "owner": spec.owner, "confirming": "", "patroni": True,
+        "session": session.options(session.own(spec.postgres)), "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
+    }  # fmt: skip
+    files = _rendered(["initdb.sh", "new_cluster.sh", "init_scripts.sh"], {**values, **more})
+    return {**files, "roles.sql": _ROLES.read_text(encoding="utf-8")}
 
 
 def project(spec: ClusterSpec) -> dict[str, str]:

@@ -44,7 +44,8 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
     project = initialise(folder / "spread", Wishes(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:
         config.write('\n[backup]\nrepository = "/mnt/backups"\n')
-    yield "hosts", Cluster.of(load(project.root)).stack()
+    spread = Cluster.of(load(project.root))
+    yield "hosts", spread.stack() | {str(path): text for path, text in spread.services()["db1"].secrets.items()}
 
 
 def rendered(folder: Path) -> list[Path]:

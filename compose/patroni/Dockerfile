@@ -4,6 +4,9 @@ ARG BASE=postgres:17
 
 # hadolint ignore=DL3006
 FROM $BASE AS made
+# The image may have another user. This stage is never run.
+# hadolint ignore=DL3002
+USER 0
 # No pinned version: it follows the Debian release of that image.
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/*
@@ -13,6 +16,7 @@ RUN python3 -m venv /opt/patroni \
 
 # hadolint ignore=DL3006
 FROM $BASE
+USER 0
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop

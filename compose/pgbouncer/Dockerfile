@@ -3,6 +3,7 @@ ARG BASE=postgres:18
 
 # hadolint ignore=DL3006
 FROM $BASE
+USER 0
 # No pinned version: it follows the package sources of that image, and gets their fixes.
 # hadolint ignore=DL3008,DL3018
 RUN if command -v apk; then apk add --no-cache pgbouncer; else \

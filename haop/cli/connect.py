@@ -165,6 +165,14 @@ def dsn(
         Literal["direct", "endpoint", "pooler"],
         typer.Option(help="direct: all nodes; endpoint: one address, see [endpoint] in haop.toml; pooler: PgBouncer."),
     ] = "direct",
+    script: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="For another machine: print a shell script that writes the authority's certificate to FILE there, "
+            "and prints the string.",
+        ),
+    ] = None,
     show_password: Annotated[bool, typer.Option("--show-password", help="Include the password.")] = False,
     as_json: JsonOption = False,
 ) -> None:  # fmt: skip
@@ -180,15 +188,23 @@ def dsn(
     Examples:
       haop dsn --format jdbc --from network
       haop dsn --format node-postgres --route endpoint
+      haop dsn --script /etc/shop/ca.crt | ssh root@app sh
       psql "$(haop dsn)"
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
     from haop.cli.console import ERR, print_json
-    from haop.model.dsn import FORMATS
-    from haop.operations.dsn import ROUTES
+    from haop.model import dsn as formats
+    from haop.operations.dsn import ROUTES, elsewhere
 
-    target = ROUTES[route](open_cluster(ctx), read=read, network=origin == "network", show_password=show_password)
-    text = FORMATS[form](target)
+    if script is not None and (as_json or origin == "network"):
+        raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
+    cluster = open_cluster(ctx)
+    target = ROUTES[route](cluster, read=read, network=origin == "network", show_password=show_password)
+    if script is None:
+        text = formats.FORMATS[form](target)
+    else:
+        target, certificate = elsewhere(cluster, target, script)
+        text = formats.script(formats.FORMATS[form](target), script, certificate)
     if as_json:
         print_json({
             "schema": "haop.dsn/1", "format": form, "dsn": text, "user": target.user, "database": target.database,
@@ -197,8 +213,18 @@ def dsn(
         })  # fmt: skip
         return
     typer.echo(text)
-    for remark in _dsn_remarks(target, form, origin):
+    for remark in (*_dsn_remarks(target, form, origin), *(_script_remarks(cluster, target) if script else ())):
         ERR.print(remark, style="dim", soft_wrap=True)
+
+
+def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
+    places = cluster.project.spec.places
+    if (host := target.hosts[0].host).startswith("127."):
+        yield f"{host} works only on a machine of the cluster; for others, set listen and allow under [endpoint]"
+    elif not target.direct:
+        yield "that machine's address must be in allow under [endpoint] in haop.toml"
+    elif places and places.allow is not None:
+        yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"
 
 
 def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":

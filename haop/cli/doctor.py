@@ -31,7 +31,8 @@ def doctor(
     """Find problems, and explain how to fix them.
 
     Checks project, machine, servers and containers. Changes nothing without --fix. Also works while the cluster is
-    down: checks that cannot run are listed as not examined, with the reason, and never count as passed.
+    down: checks that cannot run are listed as not examined, with the reason, and never count as passed. Over several
+    hosts it also prints the firewall rules that each host needs.
 
     \b
     Columns:
@@ -69,6 +70,8 @@ def doctor(
         print_json(doctor_report.document(examination, done))
     else:
         OUT.print(doctor_report.report(examination))
+        for text in doctor_report.firewall(examination):
+            typer.echo(text)
     raise typer.Exit(doctor_report.exit_code(examination))
 
 

@@ -37,6 +37,13 @@ def report(examination: Examination) -> RenderableType:
     return Group(*findings, _summary(examination), *_gaps(examination))
 
 
+def firewall(examination: Examination) -> Iterator[str]:
+    """The rules of the hosts, as plain lines for a shell."""
+    for rules in examination.facts.firewall:
+        yield f"\n# Firewall of {', '.join(rules.hosts)}: run this as root. Other firewalls must admit the same."
+        yield rules.script
+
+
 def treated(done: Treated) -> Text:
     """A line for each fix."""
     style = {"done": "green", "declined": "yellow"}.get(done.outcome, "red")
@@ -58,6 +65,7 @@ def document(examination: Examination, done: Sequence[Treated]) -> dict[str, Any
         "fixes": [{"code": t.fix.code, "node": t.fix.node, "did": t.fix.title, "outcome": t.outcome} for t in done],
         "findings": [] if isinstance(assessment, Gap) else findings_document(assessment.findings),
         "checks": [_check(diagnosis) for diagnosis in examination.diagnoses],
+        "firewall": [asdict(rules) for rules in examination.facts.firewall],
     }
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
-from haop.cli.setup import HostOption
+from haop.cli.setup import ADMITS, HostOption
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -84,6 +84,8 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
 
     for slot in moving.uncopied(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
+    if (places := new.project.spec.places) and places.allow == ():
+        ERR.print(f"in {new.project.root} {ADMITS}", style="yellow", soft_wrap=True)
     other = new if held is old else old
     try:
         with lock.held(other.project, "move"), other.engine.alone("move"):

@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from haop.operations.initialise import Initialised
     from haop.project import Project
 
+ADMITS = (
+    "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
+)
 
 EngineOption = Annotated[
     Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
@@ -92,6 +95,8 @@ def _print_summary(result: "Initialised") -> None:
     root, spec = result.project.root, result.project.spec
     ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
     OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
+    if spec.places and len(spec.places.hosts) > 1:
+        OUT.print(ADMITS, soft_wrap=True)
     if result.why:
         OUT.print(f"runtime {spec.runtime}: {result.why}", soft_wrap=True)
     warn_of_git(result.project)
@@ -101,7 +106,7 @@ def join(ctx: typer.Context) -> None:
     """Take over a cluster over several hosts on another machine.
 
     Run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and the keys of the
-    cluster's authority, over ssh from one of the hosts.
+    cluster's authority, over ssh from one of the hosts, and admits this machine's address in pg_hba.conf.
 
     \b
     Examples:

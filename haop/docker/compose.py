@@ -2,10 +2,11 @@
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
+from haop.model.service import Service
 from haop.process import run, watch
 
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
@@ -30,6 +31,16 @@ class Compose:
             CommandFailed: with the last lines of its output.
         """
         watch((*self._argv, *arguments), say, environment=_environment() | self._engine)
+
+    def build(self, services: Sequence[Service], has_image: Callable[[str], bool], say: Callable[[str], None]) -> None:
+        """Build each missing image once, for its first service: with BuildKit two builds of one tag fail at times.
+
+        Raises:
+            CommandFailed: with the last lines of its output.
+        """
+        builders = {each.image: each.name for each in reversed(services) if each.build and each.image}
+        if names := [name for image, name in builders.items() if not has_image(image)]:
+            self.run("build", *names, say=say)
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""

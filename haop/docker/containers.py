@@ -272,6 +272,11 @@ class Containers(Contents):
         with translated("list networks"):
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
 
+    def subnets(self, name: str) -> list[str]:
+        """The addresses of a network."""
+        with translated(f"inspect the network {name}"):
+            return [each["Subnet"] for each in self.client.inspect_network(name)["IPAM"]["Config"]]
+
     def ensure_network(self, name: str) -> None:
         """Create a network that Compose is not to remove.
 

@@ -10,7 +10,7 @@ from functools import cached_property
 from http import HTTPStatus
 from itertools import chain
 from pathlib import PurePosixPath
-from typing import Any
+from typing import IO, Any
 
 from docker.errors import NotFound
 
@@ -94,7 +94,7 @@ class Contents(Lookup):
             self._put(service, path, text, room)
         return False
 
-    def put(self, service: str, folder: PurePosixPath, archive: bytes) -> None:
+    def put(self, service: str, folder: PurePosixPath, archive: bytes | IO[bytes]) -> None:
         """Unpack a tar archive into a folder of a container. Only root may write there: links would be followed."""
         with translated(f"write {folder} in {service}"):
             self.client.put_archive(self.id(service), str(folder), archive)

@@ -85,6 +85,7 @@ def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str
         trips={name: trip for name, trip in reached.items() if isinstance(trip, float)},
         closed={name: why for name, why in reached.items() if isinstance(why, str)},
         packages=seen["packages"],
+        watchdog=seen["watchdog"],
     )
 
 

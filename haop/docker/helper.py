@@ -9,6 +9,7 @@ from haop.docker.containers import Containers
 from haop.docker.engine import translated
 from haop.docker.lookup import IDENTITY
 from haop.errors import HaopError
+from haop.model.hosts import SOCKET
 from haop.waiting import wait_until
 
 _BEGIN_SECONDS, _END_SECONDS = 15.0, 60.0
@@ -38,7 +39,7 @@ def run(
     }  # fmt: skip
     with translated(f"run {name}"):
         host = client.create_host_config(
-            network_mode="host", cap_drop=["ALL"], cap_add=[*capabilities], binds=[f"{socket}:/var/run/docker.sock"],
+            network_mode="host", cap_drop=["ALL"], cap_add=[*capabilities], binds=[f"{socket}:{SOCKET}"],
             restart_policy={"Name": "unless-stopped"},
         )  # fmt: skip
         made = client.create_container(

@@ -8,6 +8,7 @@ from typing import Any
 from haop.model.diagnosis import Gap
 from haop.model.examined import ContainerSeen, MachineSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
 from haop.model.finding import Finding
+from haop.model.firewall import Rules
 from haop.model.service import State
 from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Reachable, Unreachable
@@ -64,6 +65,7 @@ class Facts:
     voters: Mapping[str, VoterSeen | Gap] = field(default_factory=dict)  # each host with a member of etcd
     patroni: Mapping[str, Any] | Gap = field(default_factory=dict)  # Patroni's settings in etcd
     outlooks: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
+    firewall: tuple[Rules, ...] = ()  # that the hosts need
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: when it ends
     pooler: str | Gap = ""  # the version of its package; "" without one
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names

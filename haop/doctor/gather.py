@@ -50,6 +50,7 @@ def gather(project: Project) -> Facts:
         voters=gather_hosts.voters(cluster),
         patroni=gather_hosts.patroni(cluster),
         outlooks=_with_one_reason(outlooks, servers),
+        firewall=gather_hosts.firewall_rules(cluster),
         certificates=_with_one_reason(ends, servers),
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),

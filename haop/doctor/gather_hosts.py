@@ -5,6 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from haop.errors import HaopError
+from haop.hosts import reach
+from haop.model import firewall
 from haop.model.diagnosis import Gap
 from haop.model.endpoint import Endpoint
 from haop.model.examined import OutlookSeen, VoterSeen
@@ -13,6 +15,9 @@ from haop.model.service import State
 from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.patroni import etcd, rest
+from haop.runtimes.hosts import HostsRuntime
+
+_SSH = 22
 
 
 def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
@@ -50,6 +55,19 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
                 return answer.body
             reasons.append(f"{node.name}: {answer.body}")
     return Gap(f"Patroni's settings: {'; '.join(reasons)}")
+
+
+def firewall_rules(cluster: Cluster | Gap) -> tuple[firewall.Rules, ...]:
+    """What the hosts need; nothing if none of them answers: rules without the operators would lock them out."""
+    if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
+        return ()
+    spec = cluster.project.spec
+    assert spec.places
+    try:
+        ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.places.hosts}
+        return firewall.rules(spec, cluster.runtime.admitted(), ssh)
+    except HaopError:
+        return ()
 
 
 def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:

@@ -10,6 +10,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 from typing import Literal, TypeAlias
 from urllib.parse import quote, urlencode
 
@@ -271,6 +272,18 @@ UNPREPARED = {
     "pdo": "PDO::PGSQL_ATTR_DISABLE_PREPARES",
     "go": "default_query_exec_mode=exec (pgx 5) or prefer_simple_protocol=true (pgx 4)",
 }
+
+
+def script(text: str, path: str, certificate: str) -> str:
+    """A shell script that writes the authority's certificate to that path, then prints a connection string.
+
+    `printf` is built into the shell, so a password appears in no command line.
+    """
+    file, folder = shlex.quote(path), shlex.quote(str(PurePosixPath(path).parent))
+    return "\n".join((
+        "set -e", "umask 022", f"mkdir -p {folder}", f"printf %s {shlex.quote(certificate)} >{file}",
+        f"printf '%s\\n' {shlex.quote(text)}",
+    ))  # fmt: skip
 
 
 def remarks(to: Target, form: str) -> Iterator[str]:

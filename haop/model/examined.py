@@ -87,6 +87,7 @@ class OutlookSeen:
     trips: Mapping[str, float]  # each service of the other hosts with its port, "db2:5432": seconds of a round trip
     closed: Mapping[str, str]  # the same, those that it cannot connect to: the reason
     packages: Mapping[str, str]  # what its image has installed, with versions
+    watchdog: str = "missing"  # or read-only, other (no watchdog), idle, armed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

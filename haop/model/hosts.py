@@ -16,12 +16,17 @@ _ADDRESS = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*")
 _ENGINE = re.compile(
     r"unix://(/[^\s:]+)|ssh://(?:[\w.-]+@)?[\w.-]+(?::(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5]))?(?:/[^\s:]*)?"
 )
+_VERSION = re.compile(r"3\.\d{1,3}\.\d{1,3}")
+_WATCHDOG = re.compile(r"/dev/(?:[\w-]+/)*watchdog\d*")  # Patroni writes to it: no other device
 VOTER = "etcd-"  # with the name of its host: a member of etcd
 WATCHER = "watch-"  # the same: tells etcd that a leader's container has ended
 PROXY = "proxy-"  # the same: leads to the primary
 REST_AFTER = 2576  # Patroni of a node listens on the node's port plus this: 8008 for 5432
 HERE = "unix:///var/run/docker.sock"
 EVERY = "0.0.0.0"  # noqa: S104 - see HostSpec.bound
+SOCKET = "/run/docker.sock"  # in a container: /var/run is a link, below which some engines cannot copy files
+WATCHDOG = "/dev/watchdog"  # in a container: Patroni uses it if it is there
+ETCD_VERSION = "3.6.14"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +75,10 @@ class HostsSpec:
     hosts: tuple[HostSpec, ...]
     voters: tuple[str, ...]  # hosts with a member of etcd
     etcd_port: int = 2379  # the next one is that of its peers
+    etcd_version: str = ETCD_VERSION
     pace: str = "lan"
+    allow: tuple[str, ...] | None = None  # networks of clients, beside hosts and operators; None: every address
+    watchdog: str | None = None  # the device of each host
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
     watch: bool = True  # whether a leader whose container has ended is replaced at once
     endpoint: ProxySpec | None = None  # on each host
@@ -88,12 +96,12 @@ class HostsSpec:
 
     @classmethod
     def of(cls, hosts: tuple[HostSpec, ...], *, etcd_port: int = 2379) -> Self:
-        """These hosts, of which as many as possible vote.
+        """These hosts for a new cluster: as many as possible vote, and no other network is admitted.
 
         Raises:
             SpecError: they cannot vote.
         """
-        return cls(hosts=hosts, voters=_voters((), tuple(host.name for host in hosts)), etcd_port=etcd_port)
+        return cls(hosts=hosts, voters=_voters((), tuple(host.name for host in hosts)), etcd_port=etcd_port, allow=())
 
     @classmethod
     def from_tables(cls, top: Table) -> Self:
@@ -109,7 +117,10 @@ class HostsSpec:
             hosts=hosts,
             voters=_voters(etcd.texts("hosts"), names),
             etcd_port=etcd.whole("port", at_least=1024, at_most=65534, default=2379),
+            etcd_version=etcd.shaped("version", _VERSION, f"a version such as {ETCD_VERSION}") or ETCD_VERSION,
             pace=patroni.choice("pace", tuple(PACES), "lan"),
+            allow=_allowed(patroni),
+            watchdog=patroni.shaped("watchdog", _WATCHDOG, f"a watchdog device such as {WATCHDOG}"),
             watch=patroni.flag("watch", default=True),
             followers=tuple(patroni.texts("followers")),
             endpoint=_endpoint(top, patroni),
@@ -136,6 +147,34 @@ def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
             raise SpecError("--host", f"expected a host such as h1=ssh://ops@h1,10.0.0.1, not {text!r}")
         hosts.append(HostSpec(name, docker, address))
     return tuple(hosts)
+
+
+def is_address(text: str) -> bool:
+    """Whether it is an IP address that other machines can use, and not a name.
+
+    >>> is_address("10.0.0.1"), is_address("h1"), is_address("fe80::1%eth0")
+    (True, False, False)
+    """
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return "%" not in text
+
+
+def watchdog_hint(device: str) -> str:
+    """What gives a host a watchdog that a node can use."""
+    return f"on the host, as root and at each boot: modprobe softdog (unless it has a watchdog); chown 999 {device}"
+
+
+def _allowed(patroni: Table) -> tuple[str, ...] | None:
+    networks = patroni.texts("allow")
+    for network in networks:
+        try:
+            ipaddress.ip_network(network.replace("%", " "))  # Python takes any text as the name of an interface
+        except ValueError:
+            raise SpecError(patroni.key("allow"), f"expected networks such as 10.0.0.0/24, not {network!r}") from None
+    return networks if "allow" in patroni.values else None
 
 
 def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:

@@ -16,6 +16,8 @@ def remedy(node: Unreachable) -> str:
     """What makes the server accept haop again; a failover is never the answer."""
     if node.code == FULL:
         return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"
+    if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text
+        return "admit this machine: haop up; over several hosts, if it stays, add that address to [patroni] allow"
     return f"see why: haop logs --node {node.name}; if its password is not the one in .env: haop up"
 
 

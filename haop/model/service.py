@@ -61,6 +61,7 @@ class Service:
     is_guest: bool = False  # another Compose project creates and removes its container
     volume: Volume | None = None
     folders: Mapping[str, str] = field(default_factory=dict)  # folders of the stack to their mount points; read-only
+    devices: Mapping[str, str] = field(default_factory=dict)  # of its host, to their paths in the container
     user: str | None = None
     reloads: bool = False  # it notices changed secrets by itself, and needs no restart for them
     reaps: bool = False  # its program does not reap children: it needs an init process

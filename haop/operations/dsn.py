@@ -7,10 +7,11 @@ from haop.endpoint import addresses
 from haop.errors import Refused
 from haop.model.dsn import CONNECT_SECONDS, Target, libpq
 from haop.model.endpoint import Endpoint
+from haop.model.proxy import EVERY_ADDRESS
 from haop.operations.cluster import Cluster
 from haop.sidecars.pooler import PORT, READS, Pooler, poolers
 
-__all__ = ["ROUTES", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
+__all__ = ["ROUTES", "elsewhere", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
 
 # Where stack/compose.yaml mounts the certificate of the cluster's authority for the application.
 _MOUNTED = "/run/secrets/ca.crt"
@@ -66,6 +67,23 @@ def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password
         direct, hosts=(place,), database=f"{spec.database}{READS if read else ''}", route="pooler",
         connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
     )  # fmt: skip
+
+
+def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
+    """The same for another machine, which is to have the authority's certificate at that path; and the certificate.
+
+    Raises:
+        Refused: the path is not absolute, or there is no certificate.
+    """
+    spec, authority = cluster.project.spec, cluster.project.tls / "ca.crt"
+    if not path.startswith("/") or path.endswith("/"):
+        raise Refused(f"--script: expected the absolute path of a file, not {path!r}", hint="--script /etc/shop/ca.crt")
+    if not authority.exists():
+        raise Refused("this cluster has no certificate", hint="haop up; if its servers have no TLS, omit --script")
+    hosts = to.hosts
+    if to.route == "endpoint" and spec.places and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
+        hosts = (Endpoint(spec.places.hosts[0].address, hosts[0].port),)
+    return replace(to, hosts=hosts, ca=path), authority.read_text(encoding="utf-8")
 
 
 def offered(cluster: Cluster) -> Iterator[Target]:

@@ -7,10 +7,14 @@ from haop.errors import HaopError, Refused
 from haop.project import ENV, Project
 from haop.runtimes import shared_files
 from haop.runtimes.host_stack import HostStack
+from haop.runtimes.hosts import HostsRuntime
 
 
 def join(project: Project) -> str:
-    """Read `.env` and the cluster's authority from the host that has the newest. Returns its name.
+    """Read `.env` and the cluster's authority from the host that has the newest, and admit this machine.
+
+    Returns:
+        The name of that host.
 
     Raises:
         Refused: the project has its `.env`, or its cluster has no hosts.
@@ -36,5 +40,6 @@ def join(project: Project) -> str:
     shared_files.write(project, found[newest])
     passwords.remember(project, project.secrets())
     certificates.issue(project.tls, "haop", "127.0.0.1")
+    HostsRuntime(project, project.secrets().cluster_id).admit()
     record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
     return newest

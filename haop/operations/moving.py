@@ -4,6 +4,7 @@ The new cluster begins as a copy that goes on replicating. Writes stop only from
 whose last record the new one must have, until the new one is promoted. The old cluster is kept, and cannot start.
 """
 
+import ipaddress
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -14,10 +15,11 @@ from haop.control import guard_hold, guarding, intent, moved
 from haop.control.audit import audited
 from haop.engines.replaceable import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.hosts import sources
 from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.model.spec import slot_of
+from haop.model.spec import ClusterSpec, slot_of
 from haop.operations import render, status, up
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, name_from, places, specification, write_project
@@ -26,6 +28,8 @@ from haop.postgres.connection import connected
 from haop.progress import Progress
 from haop.project import CONFIG, ENV, Project, load
 from haop.runtimes.base import Remote
+from haop.runtimes.compose import ComposeRuntime
+from haop.runtimes.hosts import HostsRuntime
 
 _IDENTITY = "CLUSTER_ID"
 _AUTHORITY = ("ca.key", "ca.crt")
@@ -100,12 +104,18 @@ def _files(old: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
     renamed = tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(made.nodes, 1))
     made = replace(
         made, name=wishes.name or name_from(folder), database=spec.database, owner=spec.owner, nodes=renamed,
-        parameters=spec.parameters, places=replace(made.places, followers=names),
+        parameters=spec.parameters, places=replace(made.places, followers=names, allow=_clients(spec)),
         compose=replace(made.compose, image=spec.compose.image),  # its extensions, and how it sorts text
     )  # fmt: skip
     files = rendering.project(made)
     files[ENV] = _with_passwords_of((old.project.root / ENV).read_text(encoding="utf-8"), files[ENV])
     return files
+
+
+def _clients(spec: ClusterSpec) -> tuple[str, ...]:
+    """The networks of clients that the old cluster names, unless that is every address."""
+    named = (*((spec.places and spec.places.allow) or ()), *(spec.endpoint.allow if spec.endpoint else ()))
+    return tuple(dict.fromkeys(network for network in named if ipaddress.ip_network(network).prefixlen))
 
 
 def _with_passwords_of(old: str, new: str) -> str:
@@ -210,6 +220,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     with runtime.lend(place) if isinstance(runtime, Remote) else nullcontext(place) as reachable:
         moved.arrive(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
+        _admit(old, new, progress)
         with guard_hold.release(old.project, "move"):  # a copy may take hours
             taken.follow(progress)
             _require_same_order(new)
@@ -230,6 +241,18 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         left = moved.Departure(str(new.project.root), primary, str(last))
         moved.leave(old.project, left)
         return left
+
+
+def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Let the copy connect. Containers reach a host that is this machine from their own network, others through NAT."""
+    if not isinstance(old.runtime, HostsRuntime) or not (places := old.project.spec.places):
+        return
+    addresses = {address for host in places.hosts for address in sources.resolved(host.address)}
+    if isinstance(new.runtime, ComposeRuntime) and sources.routed(addresses) & addresses:
+        new.runtime.create(new.services(), progress.step)
+        old.runtime.admit(new.runtime.stack.containers.subnets(new.project.spec.name))
+    else:
+        old.runtime.admit()
 
 
 def _primary(cluster: Cluster) -> str:

@@ -1,6 +1,7 @@
 """Creates and recreates containers from `stack/compose.yaml`."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
@@ -70,6 +71,7 @@ class ContainerMaking:
             images = self._missing_images()
             pull = f"pull {', '.join(images)}; " if images else ""
             with step(f"{pull}create containers") as say:
+                self._build([each for each in services.values() if each.image in {services[n].image for n in due}], say)
                 self._up(*due, say=say)
         container_version.check_image(self._spec, self._containers)  # it may have been pulled only now
         container_checks.check_data(self._spec, self._containers, self._data, self._cluster, step)
@@ -108,11 +110,20 @@ class ContainerMaking:
     def _up(self, *names: str, say: "Callable[[str], None]") -> None:
         self._run("up", "--no-start", "--no-deps", *names, say=say)
 
+    def _build(self, services: Sequence[Service], say: "Callable[[str], None]") -> None:
+        with self._explained():
+            self._compose.build(services, self._containers.has_image, say)
+
     def _run(self, *arguments: str, say: "Callable[[str], None]") -> None:
+        with self._explained():
+            self._compose.run(*arguments, say=say)
+
+    @contextmanager
+    def _explained(self) -> Iterator[None]:
         from haop.runtimes import container_checks  # noqa: PLC0415 - only needed before a start
 
         try:
-            self._compose.run(*arguments, say=say)
+            yield
         except HaopError as error:
             raise container_checks.explained(error, self._missing_images()) from error
 

@@ -21,6 +21,12 @@ sync -f "${TO%/*}"
 mv "$FROM" "$TO"
 sync -f "$TO"
 """
+_BASE = """{
+if [ -r /etc/os-release ]; then . /etc/os-release; fi
+printf '%s\\n' "system=$ID" "release=$VERSION_ID" "python=$(python3 --version 2>/dev/null)" "user=$(id -u)"
+}"""
+_PYTHON = (3, 11)  # compose/patroni/requirements.txt is locked for it
+_WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that have it
 
 
 def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:
@@ -52,16 +58,28 @@ def check_base(spec: ClusterSpec, containers: "Containers") -> None:
     """Refuse an image to which Patroni cannot be added, if the image is on that machine.
 
     Raises:
-        Refused: it is not made from Debian, as Alpine images are not.
+        Refused: it is not made from Debian, as Alpine images are not; or see `obstacle`.
     """
     image, folder = node_image(spec), f"/usr/lib/postgresql/{spec.postgres}/bin"
-    code, _ = containers.run_once(image, ["sh", "-c", f"command -v apt-get && test -d {folder}"]) or (0, "")
-    if code:
+    if not (done := containers.run_once(image, ["sh", "-c", f"command -v apt-get && test -d {folder} && {_BASE}"])):
+        return
+    foreign = f"that needs apt-get and PostgreSQL in {folder}, which Alpine images do not have"
+    if reason := foreign if done[0] else obstacle(done[1]):
         raise Refused(
-            f"Patroni cannot be added to the image {image}: that needs apt-get and PostgreSQL in {folder}, which "
-            "Alpine images do not have",
-            hint=f"set image under [compose] to an image made from Debian, such as postgres:{spec.postgres}",
+            f"Patroni cannot be added to the image {image}: {reason}",
+            hint=f"set image under [compose] to one made from Debian 12 or newer, such as postgres:{spec.postgres}",
         )
+
+
+def obstacle(printed: str) -> str | None:
+    """Why Patroni would not run in an image of Debian or Ubuntu, from what `_BASE` prints there; None if it would."""
+    found = dict(line.partition("=")[::2] for line in printed.splitlines())
+    if python := re.fullmatch(r"Python (\d+)\.(\d+).*", found["python"]):
+        if (int(python[1]), int(python[2])) < _PYTHON:
+            return f"that needs Python 3.11 or newer, and it has {python[0]}"
+    elif (release := re.match(r"\d+", found["release"])) and int(release[0]) < _WITH_PYTHON.get(found["system"], 0):
+        return f"that needs Python 3.11 or newer, which {found['system'].title()} {found['release']} does not have"
+    return None if found["user"] == "999" else f"its user postgres has the number {found['user']}, not 999"
 
 
 def check_running(spec: ClusterSpec, containers: "Containers") -> None:

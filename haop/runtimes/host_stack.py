@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError, HostSilent, Refused
-from haop.hosts import reach
-from haop.model.hosts import HostSpec
+from haop.hosts import reach, sources
+from haop.model import admission
+from haop.model.hosts import VOTER, HostSpec
 from haop.model.service import Kind, Service
 from haop.model.spec import node_image
 from haop.project import ENV, Project
-from haop.runtimes import container_version
+from haop.runtimes import container_version, etcd_version, host_watchdog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 FILES = PurePosixPath("/etc/haop")
+PATRONI = "patroni.yml"
 _DIGEST = "digest"
 _BESIDE = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
 _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
@@ -38,6 +40,8 @@ class HostStack:
     def __init__(self, project: Project, identity: str | None, host: HostSpec) -> None:
         self._project = project
         self._identity = identity
+        assert project.spec.places, "the specification has no hosts"
+        self._places = project.spec.places
         self.host = host
         self._silent: HostSilent | None = None
         self._silent_at = 0.0
@@ -57,6 +61,11 @@ class HostStack:
         return Compose(
             self._project.stack / f"{self.host.name}.yaml", self._project.root / ENV, reach.engine(self.host)
         )
+
+    @cached_property
+    def sources(self) -> tuple[set[str], set[str]]:
+        """See `sources.seen_by`."""
+        return sources.seen_by(self.host, [host.address for host in self._places.hosts if host != self.host])
 
     def _connect(self) -> Any:
         """A Docker client, unless that was in vain a moment ago: a dead host costs its deadline only once."""
@@ -96,27 +105,51 @@ class HostStack:
                     raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
 
     def check_base(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> None:
-        """Before the nodes' image is built: pull the image that it is built from, and refuse an unusable one."""
+        """Before a build from the nodes' image: pull it, and refuse an unusable one. Refuse an unusable device."""
         from haop.docker.compose import pull  # noqa: PLC0415 - see above
 
-        built = [each.image for each in services.values() if each.kind is Kind.NODE and each.image]
-        if all(map(self.containers.has_image, built)):
-            return
-        if not self.containers.has_image(base := node_image(self._project.spec)):
-            pull(base, reach.engine(self.host), say)
-        container_version.check_base(self._project.spec, self.containers)
+        base = node_image(self._project.spec)
+        built = {each.image for each in services.values() if each.image and base in each.arguments.values()}
+        if not all(map(self.containers.has_image, built)):
+            if not self.containers.has_image(base):
+                pull(base, reach.engine(self.host), say)
+            container_version.check_base(self._project.spec, self.containers)
+        for device in {device for each in services.values() for device in each.devices}:
+            image = next(filter(self.containers.has_image, built), base)
+            host_watchdog.require_usable(self.containers, self.host.name, device, image)
+
+    def check_etcd(self) -> None:
+        """Refuse to downgrade its member of etcd."""
+        member = f"{VOTER}{self.host.name}"
+        etcd_version.require_not_older(member, etcd_version.known(self.containers, member), self._places.etcd_version)
+
+    def remember_etcd(self) -> None:
+        """Write the version of its member of etcd into that member's volume, which outlives the container."""
+        member, record = f"{VOTER}{self.host.name}", etcd_version.RECORD
+        if (had := etcd_version.known(self.containers, member)) and self.containers.read(
+            member, record
+        ) != had.encode():
+            self.containers.put(member, record.parent, packed({record.name: had}, 0))
 
     def create(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
         from haop.runtimes.container_checks import hash_of  # noqa: PLC0415 - see above
 
+        self.check_etcd()
         existing = {name: found for name in services if (found := self.containers.inspect(name))}
         hashes = self.compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if hash_of(found) != hashes.get(name)]
         running = [name for name in outdated if existing[name]["State"]["Running"]]
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
+            self.compose.build([services[name] for name in due], self.containers.has_image, say)
             self.compose.run("up", "--no-start", "--no-deps", *due, say=say)
+            self.check_etcd()  # after `haop down` its volume can be read only now
+        self.remember_etcd()
         return running
+
+    def admitted(self, node: str) -> admission.Admitted:
+        """Whom a node admits beside the addresses of `haop.toml`. It has a container."""
+        return admission.parsed(self.containers.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
@@ -124,6 +157,8 @@ class HostStack:
         scripts = [each for each in self._project.stack.iterdir() if each.suffix in _BESIDE] if service.script else []
         shared = {each.name: each.read_text(encoding="utf-8") for each in scripts}
         secrets = {str(path): text for path, text in service.secrets.items()}
+        if service.kind is Kind.NODE:
+            secrets[PATRONI] = admission.applied(secrets[PATRONI], self.admitted(service.name), self._places)
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
         if self.containers.read(service.name, FILES / _DIGEST) == digest.encode():
             return False
@@ -164,12 +199,13 @@ def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]
 
 
 def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
-    """A tar archive of files; by default only their owner can read them."""
+    """A tar archive of files; by default only their owner can read them, and run those that are scripts."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, text in files.items():
             entry, content = tarfile.TarInfo(name), text.encode()
             entry.size, entry.mode, entry.uid, entry.gid = len(content), mode, owner, owner
+            entry.mode |= 0o100 if name.endswith(".sh") else 0
             entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server sees from it that it has to read the file again
             archive.addfile(entry, io.BytesIO(content))
     return packed.getvalue()

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from haop.errors import Degraded, HaopError, HostSilent, Refused
 from haop.hosts import reach
+from haop.model import admission
 from haop.model.containers import layout
 from haop.model.endpoint import Endpoint
 from haop.model.hosts import EVERY, VOTER, WATCHER
@@ -20,7 +21,16 @@ from haop.model.placing import ports_on
 from haop.model.service import Ending, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.model.spec import node_image
 from haop.project import Project
-from haop.runtimes import container_logs, container_scripts, container_version, deployment, host_faults, shared_files
+from haop.runtimes import (
+    container_logs,
+    container_scripts,
+    container_version,
+    deployment,
+    host_admission,
+    host_faults,
+    host_init_scripts,
+    shared_files,
+)
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.breakable_hosts import BreakableHosts
 from haop.runtimes.host_stack import HostStack, on_each
@@ -56,8 +66,8 @@ class HostsRuntime(BreakableHosts):
 
     @property
     def networks(self) -> Sequence[str]:
-        """All: nobody knows where the clients are. They need TLS and a password."""
-        return ("all",)
+        """Those of `haop.toml`; `admit` adds the operators on the hosts."""
+        return admission.named(self._places)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:  # noqa: ARG002 - the same for both
         """The address of its host, with its own port."""
@@ -82,6 +92,7 @@ class HostsRuntime(BreakableHosts):
 
         def check(stack: HostStack) -> None:
             stack.containers.check_all()
+            stack.check_etcd()
             stack.require_free_ports(ports_on(stack.host, self._places, self._spec.nodes))
             if self._nodes_of(stack):
                 container_version.check_image(self._spec, stack.containers)
@@ -122,7 +133,17 @@ class HostsRuntime(BreakableHosts):
         with step("create containers") as say:
             on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
             on_each(self._stacks, partial(make, say=say))
+            host_init_scripts.provide(self._project, self._stacks)
+            self.admit()
         return outdated
+
+    def admit(self, guests: Sequence[str] = ()) -> None:
+        """Have the nodes admit this machine, and these networks of its containers."""
+        host_admission.converge(self._project, self._stacks, guests)
+
+    def admitted(self) -> admission.Admitted:
+        """Whom the nodes admit, and this machine at its present address."""
+        return host_admission.wanted(self._project, self._stacks)
 
     def write_files(self, service: Service) -> None:
         """Write the files of a service that has a container."""
@@ -268,6 +289,7 @@ class HostsRuntime(BreakableHosts):
 
         def remove(stack: HostStack) -> None:
             host_faults.end(stack)
+            stack.remember_etcd()
             stack.compose.run("down", *(["--volumes"] if volumes else []), say=say)
 
         for stray in self.strays.find():

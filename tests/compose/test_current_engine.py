@@ -5,14 +5,18 @@ import os
 import shutil
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from haop.engines.patroni.services import ETCD_IMAGE
+from haop.model.hosts import ETCD_VERSION
 from haop.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.hosts import lab
+from tests.hosts.support import image
 
 UNPACKED = Path("/var/tmp/haop-current-engine")  # noqa: S108 - as in .ci/current-engine
 PATH = f"{UNPACKED}/usr/bin:{UNPACKED}/usr/sbin:{os.environ['PATH']}"
@@ -27,33 +31,60 @@ DOCKERD = (
 IMAGE = "postgres:18"
 # Only BuildKit knows --mount.
 WEB = f'FROM {IMAGE}\nRUN --mount=type=tmpfs,target=/mnt touch /built\nENTRYPOINT ["sleep", "infinity"]\n'
+BASE = "haop-test-complete"
+COMPLETE = """FROM {patroni}
+USER 0
+RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv haproxy
+"""
 
 
-@pytest.fixture
-def on_host(folder):
-    """Runs a command on a host whose registry has the image, and whose engine has none; returns what it prints."""
+def require_engine():
     if not UNPACKED.is_dir():
         pytest.skip(f"no current Docker engine in {UNPACKED} (.ci/current-engine unpacks one)")
     if os.getuid() != 0 or not all(map(shutil.which, ("sshd", "ip", "unshare"))):
         pytest.skip("a host of namespaces needs root, sshd, ip and unshare")
+
+
+@contextmanager
+def current_host(folder, images=()):
+    """Runs a command on a host whose registry has IMAGE, and whose engine has only `images`; returns what it prints."""
     (folder / "docker").mkdir()
     (folder / "docker" / "cli-plugins").symlink_to(UNPACKED / "usr/libexec/docker/cli-plugins")
     environment = {"PATH": PATH, "DOCKER_CONFIG": str(folder / "docker"), "HOME": str(folder)}
-    with lab.hosts(1, [IMAGE], DOCKERD) as (host,):
+    with lab.hosts(1, [IMAGE, *images], DOCKERD) as (host,):
 
-        def run(*argv):
+        def run(*argv, code=0):
             done = subprocess.run((*host.inside, *argv), env=environment, capture_output=True, text=True, check=False)
-            assert done.returncode == 0, done.stdout + done.stderr
-            return done.stdout
+            assert done.returncode == code, done.stdout + done.stderr
+            return done.stderr if code else done.stdout
 
         settings = {"version": "0.1", "storage": {"filesystem": {"rootdirectory": str(host.folder / "registry")}}}
         (folder / "registry.yml").write_text(json.dumps({**settings, "http": {"addr": REGISTRY}}))
-        run("sh", "-c", 'docker-registry serve "$0" >/dev/null 2>&1 &', folder / "registry.yml")  # ends with the host
+        run("sh", "-c", 'docker-registry serve "$0.yml" >"$0.log" 2>&1 &', folder / "registry")  # ends with the host
         wait_until(lambda: REGISTRY in run("ss", "-ltn"), deadline=30, waiting_for="the registry")
         run("docker", "tag", IMAGE, pushed := f"{REGISTRY}/library/{IMAGE}")
         run("docker", "push", pushed)
         run("docker", "rmi", IMAGE, pushed)
         yield run
+
+
+@pytest.fixture
+def on_host(folder):
+    require_engine()
+    with current_host(folder) as run:
+        yield run
+
+
+@pytest.fixture(scope="module")
+def builder():
+    """A folder, and a host that can build haop's images: it reaches no mirror, so their base has every package."""
+    require_engine()
+    with support.folder() as folder:
+        (folder / "base").mkdir()
+        (folder / "base" / "Dockerfile").write_text(COMPLETE.format(patroni=image(folder / "alone")))
+        stacks.docker("build", "--quiet", "--force-rm", "--tag", BASE, str(folder / "base"))
+        with current_host(folder, [BASE, ETCD_IMAGE]) as run:
+            yield folder, run
 
 
 def test_a_cluster_is_pulled_built_and_failed_over(folder, on_host):
@@ -80,3 +111,55 @@ def test_a_cluster_is_pulled_built_and_failed_over(folder, on_host):
     haop("check")
     haop("down", "--volumes", "--yes")
     assert on_host("docker", "ps", "--all", "--quiet") + on_host("docker", "volume", "ls", "--quiet") == ""
+
+
+def builds(run):
+    return len(run("docker", "buildx", "history", "ls", "--format", "json").splitlines())
+
+
+def test_patroni_is_built_once_and_its_etcd_is_never_downgraded(builder):
+    folder, run = builder
+    (folder / "unprivileged").mkdir()
+    (folder / "unprivileged" / "Dockerfile").write_text(f"FROM {BASE}\nUSER postgres\n")
+    run("docker", "build", "--tag", "unprivileged", folder / "unprivileged")
+    shop = stacks.with_image(support.make_project(folder / "patroni", runtime="hosts"), "unprivileged")
+    haop, config = (sys.executable, "-m", "haop", "-C", shop.project.root), shop.project.root / "haop.toml"
+    before, older = builds(run), config.read_text()
+    run("docker", "tag", ETCD_IMAGE, ETCD_IMAGE.replace(ETCD_VERSION, "3.6.99"))
+    config.write_text(newer := older.replace(f'# version = "{ETCD_VERSION}"', 'version = "3.6.99"'))
+
+    run(*haop, "up")
+    assert builds(run) == before + 1
+    assert "haop-patroni" not in (folder / "registry.log").read_text()
+    mounts = run("docker", "inspect", "--format", "{{.Mounts}}", stacks.container(shop, "watch-here"))
+    assert " /run/docker.sock " in mounts
+
+    config.write_text(older)
+    assert "etcd-here has run etcd 3.6.99" in run(*haop, "up", "--yes", code=2)
+    run(*haop, "down", "--yes")
+    assert "etcd-here has run etcd 3.6.99" in run(*haop, "up", "--yes", code=2)
+    assert run("docker", "ps", "--quiet") == ""
+    config.write_text(newer)
+    run(*haop, "up")
+    run(*haop, "down", "--volumes", "--yes")
+
+
+def test_a_base_without_a_python_for_patroni_is_refused_before_the_build(builder):
+    folder, run = builder
+    (folder / "old").mkdir()
+    release = "RUN printf 'ID=debian\\nVERSION_ID=11\\n' >/etc/os-release && ! command -v python3"
+    (folder / "old" / "Dockerfile").write_text(f"FROM {IMAGE}\n{release}\n")
+    run("docker", "build", "--tag", "old", folder / "old")
+    shop = stacks.with_image(support.make_project(folder / "refused", runtime="hosts", postgres=18), "old")
+    refusal = run(sys.executable, "-m", "haop", "-C", shop.project.root, "up", code=2)
+    assert "Python 3.11 or newer, which Debian 11 does not have" in " ".join(refusal.split())
+
+
+def test_both_endpoints_of_a_stack_have_one_build(builder):
+    folder, run = builder
+    made = support.make_project(folder / "stack", runtime="compose", postgres=support.PATRONI_POSTGRES, endpoint=True)
+    haop, before = (sys.executable, "-m", "haop", "-C", stacks.with_image(made, BASE).project.root), builds(run)
+    run(*haop, "up")
+    assert builds(run) == before + 1
+    assert "haop-endpoint" not in (folder / "registry.log").read_text()
+    run(*haop, "down", "--volumes", "--yes")

@@ -139,6 +139,13 @@ def voter(host: str, **values: Any) -> Change:
     return change
 
 
+def watchdog(name: str, state: str) -> Change:
+    def named(facts: Facts) -> Facts:
+        return spec(places=replace(facts.spec.places, watchdog="/dev/watchdog"))(facts)
+
+    return both(named, outlook(name, watchdog=state))
+
+
 def outlook(node: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
         seen = facts.outlooks[node]
@@ -325,6 +332,10 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
      "cannot connect to port 2380 of etcd-h1: timed out"),
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
+    ("watchdog-unusable", watchdog("db2", "missing"), W, "db2", "does not have /dev/watchdog"),
+    ("watchdog-unusable", watchdog("db2", "read-only"), W, "db2", "may not write"),
+    ("watchdog-unusable", watchdog("db2", "other"), W, "db2", "is no watchdog"),
+    ("watchdog-unusable", watchdog("db1", "idle"), W, "db1", "the primary db1 has not armed"),
     ("pooler-old", lambda facts: replace(facts, pooler="1.18.0-1"), W, None, "PgBouncer 1.18.0-1 lacks"),
     ("backup-keep-ambiguous", spec(sidecars={"backup": Archive(repository="/b", ambiguous_keep="6")}), W, None,
      "6 minutes or 6 months"),

@@ -5,7 +5,7 @@ from functools import partial
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
 from haop.model.examined import VoterSeen
-from haop.model.hosts import PACES, VOTER
+from haop.model.hosts import PACES, VOTER, watchdog_hint
 from haop.model.spec import Durability
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
@@ -119,7 +119,7 @@ def host_port_closed(facts: Facts) -> Results:
             if why != _REFUSED or service in listening:
                 yield error(
                     f"{node} cannot connect to port {port} of {service}: {why}", node=node,
-                    hint="open it in the firewall between the hosts",
+                    hint="open it in the firewall between the hosts; haop doctor prints the rules",
                 )  # fmt: skip
 
 
@@ -152,15 +152,43 @@ def packages_differ(facts: Facts) -> Results:
     why="Patroni cannot stop a server while it hangs itself (its documentation, 'Watchdog support').",
 )
 def no_watchdog(facts: Facts) -> Results:
-    """Asynchronous replication: haop sets up no watchdog, which would reset such a host."""
+    """Asynchronous replication: a watchdog limits the time in which writes are lost, and does not prevent it."""
+    assert facts.spec.places
     if facts.spec.durability is not Durability.SYNC:
+        which = "also with" if facts.spec.places.watchdog else "without"
         yield info(
-            "without a watchdog, a primary that is cut off acknowledges writes for some seconds, and they are lost",
+            f"{which} a watchdog, a primary that is cut off acknowledges writes for some seconds, and they are lost",
             hint='set durability = "sync" in haop.toml: it then acknowledges nothing without a standby',
         )
 
 
+@_check(
+    "watchdog-unusable",
+    "every node can use the watchdog that haop.toml names",
+    why="Patroni goes on without a watchdog that it cannot use: if it hangs, its server stays a primary.",
+)
+def watchdog_unusable(facts: Facts) -> Results:
+    """Nodes without a usable device, and a primary that has not armed it."""
+    assert facts.spec.places
+    if not (device := facts.spec.places.watchdog):
+        return
+    for node, outlook in facts.outlooks.items():
+        if isinstance(outlook, Gap):
+            yield outlook
+            continue
+        problems = {
+            "missing": (f"the container of {node} does not have {device}", "haop up --yes"),
+            "read-only": (f"{node} may not write {device}", f"{watchdog_hint(device)}; then restart its container"),
+            "other": (f"{device} of {node} is no watchdog", "correct watchdog under [patroni] in haop.toml"),
+        }
+        if facts.primary and facts.primary.name == node:
+            hint = "end the program that holds it, such as systemd with RuntimeWatchdogSec; then restart its container"
+            problems["idle"] = (f"the primary {node} has not armed {device}", hint)
+        if problem := problems.get(outlook.watchdog):
+            yield warning(problem[0], node=node, hint=problem[1])
+
+
 HOSTS: tuple[Check[Facts], ...] = (
     etcd_slow, etcd_versions, patroni_settings, timeline_unknown, hosts_far, host_port_closed, packages_differ,
-    no_watchdog,
+    no_watchdog, watchdog_unusable,
 )  # fmt: skip

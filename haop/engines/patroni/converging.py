@@ -12,7 +12,16 @@ from haop.control import guard_hold
 from haop.control.audit import record
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import electing, etcd_start, membership, restoring, shared_settings, shutdown, stored
+from haop.engines.patroni import (
+    electing,
+    etcd_start,
+    init_scripts,
+    membership,
+    restoring,
+    shared_settings,
+    shutdown,
+    stored,
+)
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.refusing import FULL, no_primary_error
@@ -120,6 +129,7 @@ class Converging:
     def primary(self) -> str | None:
         """The primary, once it has the leader's key: only then has Patroni finished a new cluster and its roles."""
         nodes, observed = self._nodes, self._nodes.observe()
+        init_scripts.require_no_failure(nodes, observed)
         refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses]
         if not observed.primary and refusing and not passwords.restore_access(nodes):
             leader = stored.read(nodes).leader

@@ -2,27 +2,32 @@
 
 import hashlib
 import json
+import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop import certificates, rendering
 from haop.engines.patroni.dynamic import dynamic, standby_of
+from haop.model import admission, passfile
 from haop.model.containers import layout
 from haop.model.derived import METRICS, derived_password
 from haop.model.endpoint import Endpoint
-from haop.model.hosts import PROXY, VOTER, WATCHER, HostSpec
+from haop.model.hosts import ETCD_VERSION, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
 from haop.model.proxy import EVERY_ADDRESS, WAIT_SECONDS
 from haop.model.service import Kind, Service, Volume
 from haop.model.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.patroni import rest
 from haop.postgres import queries
 from haop.project import Secrets
+from haop.runtimes.host_init_scripts import FAILURE
 from haop.shipped import shipped
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import GATHERED, Monitoring
 
-ETCD_IMAGE = "gcr.io/etcd-development/etcd:v3.6.14"
+_ETCD = "gcr.io/etcd-development/etcd"
+ETCD_IMAGE = f"{_ETCD}:v{ETCD_VERSION}"
+_KEPT = "haop-initial.conf"  # in the data directory: the settings that init scripts have made
 _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
@@ -62,7 +67,8 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
     port, name = spec.places.etcd_port, f"{VOTER}{host.name}"
     files = {"etcd.yaml": json.dumps(_etcd(spec, host), indent=1), **_certificate(tls, name, host.address)}
     return Service(
-        name=name, image=ETCD_IMAGE, command=("/usr/local/bin/etcd", "--config-file", str(_FILES / "etcd.yaml")),
+        name=name, image=f"{_ETCD}:v{spec.places.etcd_version}",
+        command=("/usr/local/bin/etcd", "--config-file", str(_FILES / "etcd.yaml")),
         secrets={PurePosixPath(path): text for path, text in files.items()}, port=port, listens_on=port,
         volume=Volume(target="/data"),
     )  # fmt: skip
@@ -99,23 +105,49 @@ def _node(
 ) -> Service:
     assert spec.places
     place = spec.places.host(spec.host_of(node.name))
-    rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, ("all",))
+    rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, admission.named(spec.places))
     settings = _patroni(spec, node, place, secrets, rendered["pg_hba.conf"])
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
     if not (new or source):
         del settings["bootstrap"]
     files = {
         "patroni.yml": json.dumps(settings, indent=1),
-        "postgresql.conf": rendered["postgresql.conf"],
-        "superuser_password": secrets.postgres_password,  # for a restore
+        "postgresql.conf": f"include_if_exists '{layout(spec.postgres).data}/{_KEPT}'\n{rendered['postgresql.conf']}",
+        "superuser_password": secrets.postgres_password,  # for a restore, and for init scripts
+        **_new_cluster(spec, secrets),
         **_certificate(tls, node.name, place.address, _names_of_endpoint(spec)),
     }
+    # With other scripts a container is outdated, as one with another mount would be.
+    scripts = {"HAOP_INIT_SCRIPTS": spec.compose.init_scripts} if spec.compose.init_scripts else {}
     return Service(
         name=node.name, kind=Kind.NODE, **_image(spec),
         secrets={PurePosixPath(path): text for path, text in files.items()}, port=node.port, listens_on=node.port,
-        volume=Volume(target=layout(spec.postgres).mount), environment={"PGDATA": layout(spec.postgres).data},
-        user=_POSTGRES, stop_signal="SIGTERM", stop_grace="2m",
+        volume=Volume(target=layout(spec.postgres).mount), user=_POSTGRES, stop_signal="SIGTERM", stop_grace="2m",
+        environment={"PGDATA": layout(spec.postgres).data, **scripts},
+        devices={spec.places.watchdog: WATCHDOG} if spec.places.watchdog else {},
     )  # fmt: skip
+
+
+def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
+    """The files that make a new cluster, with its roles and its database, before init scripts run in it."""
+    accounts = {
+        "REPLICATION": (secrets.replication_user, secrets.replication_password),
+        "REWIND": (secrets.rewind_user, secrets.rewind_password),
+        "MONITOR": (secrets.monitor_user, secrets.monitor_password),
+    }
+    values = {
+        "files": _FILES, "programs": _programs(spec), "failure": FAILURE, "kept": _KEPT,
+        "users": {purpose: shlex.quote(user) for purpose, (user, _) in accounts.items()},
+    }  # fmt: skip
+    return {
+        **rendering.new_cluster(spec, dynamic(spec)["postgresql"]["parameters"], values),
+        "owner_password": secrets.database_password,
+        "passfile": "".join(f"{passfile.line_of_host('localhost', *account)}\n" for account in accounts.values()),
+    }
+
+
+def _programs(spec: ClusterSpec) -> str:
+    return f"/usr/lib/postgresql/{spec.postgres}/bin"
 
 
 def _image(spec: ClusterSpec) -> dict[str, Any]:
@@ -144,7 +176,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
     return Service(
         name=name, **_image(spec), user="0", entrypoint=("/opt/patroni/bin/python", "/opt/haop/watch.py"),
         secrets={PurePosixPath(path): text for path, text in files.items()}, port=0, listens_on=0,
-        folders={host.socket: "/var/run/docker.sock"},
+        folders={host.socket: SOCKET},
     )  # fmt: skip
 
 
@@ -246,7 +278,8 @@ def _server(
         "listen": f"{place.bound}:{node.port}",
         "connect_address": f"{place.address}:{node.port}",
         "data_dir": layout(spec.postgres).data,
-        "bin_dir": f"/usr/lib/postgresql/{spec.postgres}/bin",
+        "bin_dir": _programs(spec),
+        "bin_name": {"initdb": str(_FILES / "initdb.sh")},
         "custom_conf": str(_FILES / "postgresql.conf"),
         "pgpass": "/tmp/pgpass",  # noqa: S108 - in the container, which has one user
         "use_unix_socket": True,

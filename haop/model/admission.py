@@ -1,0 +1,91 @@
+"""The addresses that a cluster over several hosts admits beside those of `haop.toml`. Pure.
+
+They are those of its operators, and those from which its hosts connect. Each node has the list beside it.
+"""
+
+import ipaddress
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+from typing import TypeAlias
+
+from haop.model.hosts import HostsSpec, is_address
+
+FILE = "admitted.json"
+HOST = "host "  # with its address in haop.toml: the key of a host
+_REMARK = "  # admitted by haop"
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The networks of one operator or host."""
+
+    networks: tuple[str, ...]
+    mark: str  # of the superuser's password at that time
+    version: int = 1
+
+
+Admitted: TypeAlias = Mapping[str, Entry]
+
+
+def named(places: HostsSpec) -> tuple[str, ...]:
+    """The addresses that `haop.toml` admits, as `pg_hba.conf` writes them."""
+    if places.allow is None:
+        return ("all",)
+    hosts = (host.address for host in places.hosts if is_address(host.address))
+    return tuple(dict.fromkeys(("samehost", *(str(ipaddress.ip_network(each)) for each in (*hosts, *places.allow)))))
+
+
+def merged(lists: Iterable[Admitted], seen: Mapping[str, Iterable[str]], places: HostsSpec, mark: str) -> Admitted:
+    """The newest entry of each operator, and of each host that `haop.toml` names.
+
+    Args:
+        lists: those of the nodes.
+        seen: the addresses or networks that were just observed, by key; they replace what the lists have.
+        places: the hosts.
+        mark: of the superuser's password.
+    """
+    hosts = {f"{HOST}{host.address}" for host in places.hosts}
+    found = sorted((item for each in lists for item in each.items()), key=lambda item: item[1].version)
+    newest = dict(found)
+    for key, addresses in seen.items():
+        networks, old = tuple(sorted({str(ipaddress.ip_network(each)) for each in addresses})), newest.get(key)
+        if not old or (old.networks, old.mark) != (networks, mark):
+            newest[key] = Entry(networks, mark, old.version + 1 if old else 1)
+    return {key: entry for key, entry in sorted(newest.items()) if key in hosts or not key.startswith(HOST)}
+
+
+def current(admitted: Admitted, mark: str) -> Admitted:
+    """Without the operators who have a former password of the superuser: that is how an operator is removed."""
+    return {key: entry for key, entry in admitted.items() if key.startswith(HOST) or entry.mark == mark}
+
+
+def lines(admitted: Admitted, places: HostsSpec) -> list[str]:
+    """What they add to `pg_hba.conf`. Operators replicate, too: `haop move` copies a cluster through their machine."""
+    if places.allow is None:
+        return []
+    networks = {network for entry in admitted.values() for network in entry.networks} - {*named(places)}
+    return [
+        f"hostssl {database} all {network} scram-sha-256{_REMARK}"
+        for network in sorted(networks)
+        for database in ("all", "replication")
+    ]
+
+
+def applied(settings: str, admitted: Admitted, places: HostsSpec) -> str:
+    """The text of a `patroni.yml`, with these entries in place of earlier ones."""
+    document = json.loads(settings)
+    server = document["postgresql"]
+    server["pg_hba"] = [line for line in server["pg_hba"] if not line.endswith(_REMARK)] + lines(admitted, places)
+    return json.dumps(document, indent=1)
+
+
+def parsed(text: bytes | None) -> Admitted:
+    """The list in a node's file; empty without one."""
+    found = json.loads(text or "{}")
+    return {key: Entry(tuple(each["networks"]), each["mark"], each["version"]) for key, each in found.items()}
+
+
+def written(admitted: Admitted) -> str:
+    """The text of that file."""
+    return json.dumps({key: asdict(entry) for key, entry in admitted.items()}, indent=1)

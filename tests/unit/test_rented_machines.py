@@ -1,0 +1,112 @@
+"""Who may connect to a cluster over several hosts, and which images it accepts."""
+
+import json
+import tomllib
+
+import pytest
+
+from haop import rendering
+from haop.errors import Refused
+from haop.hosts.sources import is_direct
+from haop.model import admission, firewall
+from haop.model.admission import Entry
+from haop.model.spec import ClusterSpec
+from haop.operations.initialise import Wishes, specification
+from haop.runtimes.container_version import obstacle
+from haop.runtimes.etcd_version import require_not_older
+from tests.unit.test_hosts import changed, document
+
+HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")
+ANA, BOB = Entry(("192.0.2.1/32",), "now"), Entry(("192.0.2.2/32",), "now")
+
+
+def spec(more=""):
+    return ClusterSpec.from_toml(document("h1", "h2", "h3", more=more))
+
+
+@pytest.mark.parametrize(("more", "networks"), [
+    ("", ("all",)),
+    ("[patroni]\nallow = []", ("samehost", *HOSTS)),
+    ('[patroni]\nallow = ["10.1.0.0/16", "10.0.0.1", "fd00::/8"]', ("samehost", *HOSTS, "10.1.0.0/16", "fd00::/8")),
+])  # fmt: skip
+def test_only_a_file_without_allow_admits_every_address(more, networks):
+    assert admission.named(spec(more).places) == networks
+
+
+def test_the_name_of_a_host_is_not_left_to_reverse_lookups():
+    places = ClusterSpec.from_toml(changed("hosts", address="h1.example") | {"patroni": {"allow": []}}).places
+    assert admission.named(places) == ("samehost", *HOSTS[1:])
+
+
+def test_a_new_project_names_no_other_network(tmp_path):
+    wishes = Wishes(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
+    written = rendering.project(specification(tmp_path, wishes, "hosts"))["haop.toml"]
+    assert tomllib.loads(written)["patroni"]["allow"] == []
+
+
+@pytest.mark.parametrize(("lists", "seen", "expected"), [
+    ([], {"ana": ["192.0.2.1"]}, {"ana": ANA}),
+    ([{"bob": BOB}, {}], {"ana": ["192.0.2.1"]}, {"ana": ANA, "bob": BOB}),
+    ([{"ana": ANA}], {"ana": ["192.0.2.1"]}, {"ana": ANA}),
+    ([{"ana": ANA}], {"ana": ["192.0.2.9"]}, {"ana": Entry(("192.0.2.9/32",), "now", 2)}),
+    ([{"bob": Entry(("::2/128",), "now", 2)}, {"bob": BOB}], {}, {"bob": Entry(("::2/128",), "now", 2)}),
+    ([{"bob": Entry(BOB.networks, "former")}], {}, {}),
+    ([{"host 10.0.0.1": Entry(HOSTS, "former"), "host 10.0.0.9": ANA}], {}, {"host 10.0.0.1": Entry(HOSTS, "former")}),
+], ids=["first", "second", "same", "moved", "host was off", "new password", "host removed"])  # fmt: skip
+def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
+    assert admission.current(admission.merged(lists, seen, spec().places, "now"), "now") == expected
+
+
+def test_a_former_address_leaves_the_settings():
+    places, settings = spec("[patroni]\nallow = []").places, json.dumps({"postgresql": {"pg_hba": ["local"]}})
+    settings = admission.applied(admission.applied(settings, {"ana": ANA}, places), {"ana": BOB}, places)
+    first, *added = json.loads(settings)["postgresql"]["pg_hba"]
+    assert (first, {line.split()[3] for line in added}) == ("local", {*BOB.networks})
+
+
+@pytest.mark.parametrize(("settings", "direct"), [
+    ("hostname 10.0.0.1", True),
+    ("hostname 192.0.2.1", False),
+    ("hostname 10.0.0.1\nproxyjump gate", False),
+    ("hostname 10.0.0.1\nproxycommand nc %h %p", False),
+])  # fmt: skip
+def test_sshd_is_believed_only_if_ssh_takes_the_way_of_the_clients(settings, direct):
+    assert is_direct(settings, {"10.0.0.1"}) is direct
+
+
+@pytest.mark.parametrize(("more", "host", "line"), [
+    ("", "h1", "tcp dport { 5432 } ip saddr { 0.0.0.0/0 } accept"),
+    ("", "h1", "tcp dport { 2379, 2380, 5432, 8008 } ip saddr { 10.0.0.1/32, 10.0.0.2/31, 192.0.2.1/32 } accept"),
+    ("", "h3", "tcp dport { 2379, 2380 } drop"),
+    ("", "h3", "tcp dport 2222 accept"),
+    ('[patroni]\nallow = ["10.1.0.0/16", "10.1.2.0/24"]', "h2", "tcp dport { 5433 } ip saddr { 10.1.0.0/16 } accept"),
+    ('[patroni]\nallow = ["fd00::/8"]', "h1", "tcp dport { 5432 } ip6 saddr { fd00::/8 } accept"),
+    ('[endpoint]\nlisten = "0.0.0.0"\nallow = ["10.2.0.0/16"]', "h3", "{ 5450, 5451 } ip saddr { 10.2.0.0/16 } accept"),
+    ("[endpoint]", "h3", "tcp dport { 2379, 2380 } drop"),
+])  # fmt: skip
+def test_the_firewall_of_a_host_has_its_own_ports(more, host, line):
+    rules = firewall.rules(spec(more), {"ana": ANA}, {"h1": 22, "h2": 22, "h3": 2222})
+    (script,) = (each.script for each in rules if host in each.hosts)
+    assert line in script
+    assert "policy accept" in script
+
+
+@pytest.mark.parametrize(("system", "release", "python", "user", "reason"), [
+    ("debian", "12", "", 999, None),
+    ("debian", "", "", 999, None),
+    ("ubuntu", "24.04", "Python 3.12.3", 999, None),
+    ("debian", "11", "Python 3.11.2", 999, None),
+    ("debian", "11", "", 999, "that needs Python 3.11 or newer, which Debian 11 does not have"),
+    ("ubuntu", "22.04", "", 999, "that needs Python 3.11 or newer, which Ubuntu 22.04 does not have"),
+    ("debian", "12", "Python 3.9.2", 999, "that needs Python 3.11 or newer, and it has Python 3.9.2"),
+    ("debian", "12", "", 1000, "its user postgres has the number 1000, not 999"),
+])  # fmt: skip
+def test_why_patroni_would_not_run_in_an_image(system, release, python, user, reason):
+    assert obstacle(f"/usr/bin/apt-get\nsystem={system}\nrelease={release}\npython={python}\nuser={user}") == reason
+
+
+@pytest.mark.parametrize("had", ["3.6.15", "3.6.100", "3.7.0", "3.10.0"])
+def test_etcd_is_upgraded_and_never_downgraded(had):
+    require_not_older("etcd-h1", "3.6.14", had)
+    with pytest.raises(Refused, match=f"has run etcd {had}"):
+        require_not_older("etcd-h1", had, "3.6.14")
