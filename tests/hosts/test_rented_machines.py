@@ -206,6 +206,7 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
         assert (done.returncode, "take one: haop backup" in done.stdout) == (3, True), done
         assert [port for port in (22, 2379, 2380, 5432, 5450, 8008) if reaches(port)] == [22]
         succeeded(rented.haop("backup"))
+        support.await_health(rented.cluster)
         succeeded(rented.haop("switchover", "--yes"))
         pooled = succeeded(rented.haop("dsn", "--route", "pooler", "--show-password"))
         assert succeeded(on(rented.hosts[2], sys.executable, "-c", CLIENT, given=pooled)) == "42\n"

@@ -24,7 +24,7 @@ from haop.engines.patroni import (
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.model.refusing import FULL, no_primary_error
+from haop.model.refusing import FULL, no_primary_error, remedy
 from haop.model.service import Kind, Service, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.patroni import etcd
@@ -152,6 +152,7 @@ class Converging:
         self._reload(name)
         if self._refuses_for(name) > _REFUSED_SECONDS:
             hint = "the passwords in .env must be those of this cluster: restore .env from your backup"
+            hint = remedy(leader) if "pg_hba.conf" in leader.reason else hint
             raise HaopError(f"{name} is running, but refuses haop's connections: {leader.reason}", hint=hint)
 
     def _refuses_for(self, name: str) -> float:

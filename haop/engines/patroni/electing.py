@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from haop.control.audit import record
-from haop.engines.patroni import first_node, stored
+from haop.engines.patroni import first_node, init_scripts, stored
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
 from haop.engines.patroni.first_node import Data
@@ -215,6 +215,7 @@ class Election:
 
     def _primary_while_running(self, name: str) -> str | None:
         if self._nodes.runtime.state(name).state is not State.RUNNING:
+            init_scripts.require_no_failure(self._nodes, self._nodes.observe())
             raise NoPrimary(f"{name} has ended", hint=f"haop logs --node {name}")
         return self._primary()
 

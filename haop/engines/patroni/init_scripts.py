@@ -1,21 +1,19 @@
 """An init script that fails ends `haop up` at once: Patroni would only end, and Docker start it again."""
 
-from haop.engines.nodes import Nodes
+from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.runtimes import host_init_scripts
-from haop.runtimes.hosts import HostsRuntime
 
 
-def require_no_failure(nodes: Nodes, observed: ClusterStatus) -> None:
+def require_no_failure(nodes: PatroniNodes, observed: ClusterStatus) -> None:
     """Stop the nodes if one could not make the new cluster; the next `haop up` begins again.
 
     Raises:
         HaopError: names the script.
     """
-    runtime = nodes.runtime
-    assert isinstance(runtime, HostsRuntime), "Patroni runs on hosts"
+    runtime = nodes.hosts
     known = [node for node in observed.nodes if node.service.state is not State.UNKNOWN]
     if not all(isinstance(node, Unreachable) for node in known):
         return
