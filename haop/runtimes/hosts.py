@@ -88,7 +88,6 @@ class HostsRuntime(BreakableHosts):
         from haop.runtimes.container_checks import check_settings  # noqa: PLC0415 - see above
 
         check_version()
-        shared: list[shared_files.Shared] = []
 
         def check(stack: HostStack) -> None:
             stack.containers.check_all()
@@ -98,10 +97,9 @@ class HostsRuntime(BreakableHosts):
                 container_version.check_image(self._spec, stack.containers)
             if self._spec.parameters:
                 check_settings(stack.containers, node_image(self._spec), settings)
-            shared.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))
 
         on_each(self._stacks, check)
-        shared_files.settle(self._project, max(shared, key=lambda each: each.version, default=None))
+        shared_files.settle(self._project, self._shared())
 
     def check_image(self) -> None:
         """See `RunsImages`. Silent hosts are left out."""
@@ -123,6 +121,9 @@ class HostsRuntime(BreakableHosts):
             outdated.extend(stack.create(own, say))
             for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
                 container_version.check_image(self._spec, stack.containers, image)
+
+        def provide(stack: HostStack) -> None:
+            own = placed.get(stack.host.name, {})
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
@@ -132,7 +133,9 @@ class HostsRuntime(BreakableHosts):
 
         with step("create containers") as say:
             on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
-            on_each(self._stacks, partial(make, say=say))
+            silent = on_each(self._stacks, partial(make, say=say))
+            shared_files.settle(self._project, self._shared())  # after `haop down`, `check` had no container to read
+            on_each({name: stack for name, stack in self._stacks.items() if name not in silent}, provide)
             host_init_scripts.provide(self._project, self._stacks)
             self.admit()
         return outdated
@@ -324,13 +327,17 @@ class HostsRuntime(BreakableHosts):
 
     def has_newer_secrets(self) -> bool:
         """Whether an operator has changed `.env` on another machine."""
+        return shared_files.is_behind(self._project, self._shared())
+
+    def _shared(self) -> shared_files.Shared | None:
+        """The newest `.env` and authority that the hosts have."""
         found: list[shared_files.Shared] = []
 
         def fetch(stack: HostStack) -> None:
             found.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))
 
         on_each(self._stacks, fetch)
-        return shared_files.is_behind(self._project, max(found, key=lambda each: each.version, default=None))
+        return max(found, key=lambda each: each.version, default=None)
 
     def containers(self, name: str) -> "Containers":
         """Those of the host of that service."""

@@ -77,11 +77,16 @@ def test_an_operator_with_a_former_env_is_told_that(site, tmp_path):
     own, other = site.root, shutil.copytree(site.root, tmp_path / "other", ignore=shutil.ignore_patterns("*.sock"))
     site.rotate_passwords()
     site.ok("up")
-    site.root = other
     try:
+        site.root = other
         found = site.findings()
+        site.root = own
+        site.ok("down")
+        site.root = other
+        assert ".env was changed on another machine" in site.refused("up")
     finally:
         site.root = own
+    site.ok("up")
     assert found.keys() == {"env-outdated", "refuses-haop"}
     assert "haop join" in found["env-outdated"]["hint"]
 
