@@ -1,9 +1,8 @@
-"""Frees the place of a leader whose container has ended on this host.
+"""Frees the place of a leader whose container has ended on this host, and defragments etcd.
 
 Patroni waits until the leader's key in etcd expires: 20 s. This host's Docker knows at once that the container has
-ended, with every process in it, and that it will not restart it. Only then, and only for the very entry that it has
-seen, is the key deleted; the other nodes elect a leader at once. If Docker or etcd does not answer, Patroni's time
-applies.
+ended, with every process in it, and that it will not restart it. Only then is the key deleted; the other nodes elect
+a leader at once. If Docker or etcd does not answer, Patroni's time applies.
 """
 
 import json
@@ -13,6 +12,7 @@ import sys
 import time
 from base64 import b64decode, b64encode
 from pathlib import Path
+from threading import Thread
 from typing import Any
 
 import docker
@@ -23,6 +23,8 @@ from docker.models.containers import Container
 FILES = Path("/etc/haop")
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
+UNUSED_BYTES = 16 * 2**20  # a member is defragmented if so much of its file is unused, and more than half of it
+LOOK_SECONDS, DEFRAGMENT_SECONDS = 600, 60
 
 
 class Watcher:
@@ -51,14 +53,21 @@ class Watcher:
 
     def judge(self, container: Container) -> None:
         """Free its place if it was the leader's, and if Docker leaves it as it is."""
-        name, state = container.labels.get(SERVICE, ""), container.attrs["State"]
-        if name in self.nodes and state["Status"] == "exited" and not state["Restarting"]:
+        name = container.labels.get(SERVICE, "")
+        if name in self.nodes and has_ended(container):
             self.free(name)
 
     def free(self, name: str) -> None:
-        """Delete the leader's key, if it is that node's."""
+        """Read the leader's key, then prove that this node has ended, then delete that revision of the key.
+
+        This process may stall at any point, and the node may start meanwhile. If it starts before the proof, the proof
+        fails. If it starts later, its Patroni writes the key with a new lease, and the revision differs.
+        """
         found = self.ask("range", {"key": self.key}).get("kvs")
         if not found or b64decode(found[0]["value"]).decode() != name:
+            return
+        containers = self.docker.containers.list(all=True, filters={"label": [self.project, f"{SERVICE}={name}"]})
+        if not containers or not all(map(has_ended, containers)):
             return
         same = {"key": self.key, "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
         delete = {"request_delete_range": {"key": self.key}}
@@ -76,12 +85,55 @@ class Watcher:
         """Ask the first member of etcd that answers."""
         for url in self.etcd:
             try:
-                answer = self.session.post(f"{url}/v3/kv/{what}", json=document, timeout=1)
-                answer.raise_for_status()
-                return dict(answer.json())
+                return self.post(url, f"kv/{what}", document)
             except requests.RequestException as error:
                 LOG.info("%s: %s", url, error)
         return {}
+
+    def post(self, url: str, what: str, document: dict[str, Any], seconds: float = 1) -> dict[str, Any]:
+        """Ask one member of etcd."""
+        answer = self.session.post(f"{url}/v3/{what}", json=document, timeout=seconds)
+        answer.raise_for_status()
+        return dict(answer.json())
+
+
+def has_ended(container: Container) -> bool:
+    """Whether it had ended when it was inspected, and Docker was not going to restart it."""
+    state = container.attrs["State"]
+    return state["Status"] == "exited" and not state["Restarting"]
+
+
+def defragment(watcher: Watcher, turn: str) -> None:
+    """Shrink the files of etcd's members: compaction frees pages, but the quota counts the whole file.
+
+    A member answers nothing meanwhile. So all must answer before each, and only the watcher that gets the key `turn`
+    does it. Every error ends the round.
+    """
+
+    def fragmented() -> list[str]:
+        found = {url: watcher.post(url, "maintenance/status", {}) for url in watcher.etcd}
+        sizes = {url: (int(each["dbSize"]), int(each["dbSizeInUse"])) for url, each in found.items()}
+        return [url for url, (size, used) in sizes.items() if size - used > max(UNUSED_BYTES, used)]
+
+    if not (due := fragmented()):
+        return
+    lease = watcher.post(due[0], "lease/grant", {"TTL": LOOK_SECONDS})["ID"]
+    free = {"key": turn, "target": "VERSION", "result": "EQUAL", "version": 0}
+    take = {"request_put": {"key": turn, "lease": lease}}
+    if watcher.post(due[0], "kv/txn", {"compare": [free], "success": [take]}).get("succeeded"):
+        for url in due:
+            if url in fragmented():
+                watcher.post(url, "maintenance/defragment", {}, DEFRAGMENT_SECONDS)
+
+
+def maintain(settings: dict[str, Any]) -> None:
+    """Look at etcd's files now, and then every ten minutes."""
+    while True:
+        try:
+            defragment(Watcher(settings), metrics.encoded(f"/haop-defragment/{settings['project']}"))
+        except (docker.errors.DockerException, requests.RequestException, OSError, LookupError, ValueError) as error:
+            LOG.info("defragmentation: %s", error)  # `haop status` reports a member that does not answer
+        time.sleep(LOOK_SECONDS)
 
 
 def main() -> None:
@@ -90,6 +142,7 @@ def main() -> None:
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
+    Thread(target=maintain, args=(settings,), daemon=True).start()
     if "metrics" in settings:
         metrics.begin(lambda: Watcher(settings), settings["metrics"])
     while True:
