@@ -7,6 +7,7 @@ socket costs 200 ms once. ssh keeps it for some minutes after its last use, so t
 import fcntl
 import hashlib
 import os
+import shlex
 import socket
 import stat
 import tempfile
@@ -32,7 +33,7 @@ def engine(host: HostSpec) -> str:
     """The address of the host's Docker engine, as the SDK wants it.
 
     Raises:
-        HostSilent: ssh cannot connect; with its message.
+        HostSilent: ssh cannot connect, or does not get through to the engine; with the reason.
     """
     url = urlsplit(host.docker)
     if url.scheme != "ssh":
@@ -42,7 +43,9 @@ def engine(host: HostSpec) -> str:
     with place.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may begin at once
         if not _listens(forwarded):
-            _forward(host, place, f"{forwarded}:{url.path or '/var/run/docker.sock'}")
+            _forward(host, place, f"{forwarded}:{host.socket}")
+            if _hangs_up(forwarded):
+                raise _not_forwarded(host, place.with_suffix(".control"))
     return f"unix://{forwarded}"
 
 
@@ -94,8 +97,7 @@ def _forward(host: HostSpec, place: Path, sockets: str) -> None:
     """Have ssh forward the socket; it goes on in the background."""
     log, control = place.with_suffix(".log"), place.with_suffix(".control")
     if control.exists():  # an ssh that no longer forwards would only take note of the request
-        with suppress(CommandFailed):
-            run(("ssh", "-O", "exit", "-o", f"ControlPath={control}", *_target(host)), timeout=_SECONDS)
+        _close(host, control)
     options = [word for option in (*_OPTIONS, f"ControlPath={control}") for word in ("-o", option)]
     # The process in the background keeps the output open: it goes to a file, and nobody waits for its end.
     argv = ("sh", "-c", 'exec "$@" >"$0" 2>&1', str(log), "ssh", *options, "-L", sockets, *_target(host), "true")
@@ -111,10 +113,50 @@ def _forward(host: HostSpec, place: Path, sockets: str) -> None:
         ) from error
 
 
+def _close(host: HostSpec, control: Path) -> None:
+    with suppress(CommandFailed):
+        run(("ssh", "-O", "exit", "-o", f"ControlPath={control}", *_target(host)), timeout=_SECONDS)
+
+
+def _hangs_up(path: Path) -> bool:
+    """Whether ssh closes a connection to that socket: the host decides on a forwarding only when it is used."""
+    with closing(socket.socket(socket.AF_UNIX)) as link:
+        link.settimeout(1)
+        try:
+            link.connect(str(path))
+            link.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            return not link.recv(1)
+        except OSError as error:
+            return not isinstance(error, TimeoutError)
+
+
+def _not_forwarded(host: HostSpec, control: Path) -> HostSilent:
+    """Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
+
+    Closes the connection, because only a new one gets changed rights.
+    """
+    ask = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
+    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), ask)
+    try:
+        run(argv, environment=_environment(), timeout=_SECONDS)
+    except CommandFailed as error:
+        return HostSilent(
+            f"Docker on {host.name} does not answer: {error.message.splitlines()[-1]}",
+            hint="start Docker there, and add the user of ssh to the group docker",
+        )
+    finally:
+        _close(host, control)
+    return HostSilent(
+        f"the ssh server of {host.name} refuses to forward Docker's socket (see AllowStreamLocalForwarding, "
+        "AllowTcpForwarding and DisableForwarding in sshd_config, and the key's options in authorized_keys)",
+        hint="allow forwarding for this user",
+    )
+
+
 def _target(host: HostSpec) -> tuple[str, ...]:
     """Whom ssh is to reach, as its arguments."""
     url = urlsplit(host.docker)
-    name = f"{url.username}@{url.hostname}" if url.username else str(url.hostname)
+    name = url.netloc.partition(":")[0]  # not `hostname`, which is in lower case: an alias may have capitals
     return (*(("-p", str(url.port)) if url.port else ()), "--", name)
 
 
