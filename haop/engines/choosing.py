@@ -1,15 +1,17 @@
 """Which standby a switchover promotes. Pure."""
 
+from collections.abc import Collection
+
 from haop.engines.base import Switch
 from haop.errors import Refused
 from haop.model.refusing import no_primary_error
 from haop.model.status import ClusterStatus
 
 
-def choose(status: ClusterStatus, to: str | None) -> Switch:
+def choose(status: ClusterStatus, to: str | None, ready: Collection[str] = ()) -> Switch:
     """The primary, and the standby to promote: `to`, or the one that has replayed the most WAL.
 
-    A delayed standby is chosen only if there is no other.
+    A standby that is not among the `ready` ones, or is delayed, is chosen only if there is no other.
 
     Raises:
         NoPrimary: there is no primary, or two.
@@ -24,4 +26,5 @@ def choose(status: ClusterStatus, to: str | None) -> Switch:
     if not streaming:
         problem = f"{to} is not streaming from {old}" if to else f"no standby is streaming from {old}"
         raise Refused(f"{problem}: writes would be lost", hint="see why: haop status")
-    return Switch(old, max(streaming, key=lambda node: (node.server.replay_hold is None, node.server.lsn)).name)
+    best = max(streaming, key=lambda node: (node.name in ready, node.server.replay_hold is None, node.server.lsn))
+    return Switch(old, best.name)

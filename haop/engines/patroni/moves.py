@@ -5,8 +5,7 @@ from functools import cached_property
 
 from haop.control.audit import audited
 from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
-from haop.engines.choosing import choose
-from haop.engines.patroni import surviving
+from haop.engines.patroni import candidates, surviving
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
 from haop.engines.patroni.first_node import most_advanced
@@ -29,8 +28,8 @@ class Switchover:
 
     @cached_property
     def plan(self) -> Switch:
-        """See `choose`."""
-        return choose(self._nodes.observe(), self._to)
+        """See `candidates.await_one`."""
+        return candidates.await_one(self._nodes, self._to)
 
     def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
         """Ask for it, wait until the new primary accepts writes, and until the old one streams from it."""
