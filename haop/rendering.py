@@ -55,6 +55,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "ambiguous_keep": isinstance(archive, Archive) and archive.ambiguous_keep,
         "container": spec.in_containers,
         "patroni": bool(spec.places),
+        "strict": quorum(node.name for node in spec.nodes) if spec.sync_strict and not spec.places else "",
         "linux": spec.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
@@ -140,7 +141,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
     toml = environment.get_template("haop.toml.j2").render(
         name=spec.name, postgres=spec.postgres, runtime=spec.runtime, engine=spec.engine, durability=spec.durability,
         database=spec.database, owner=spec.owner, nodes=spec.nodes, parameters=spec.parameters,
-        require_tls=spec.require_tls, places=spec.places, endpoint=spec.endpoint,
+        require_tls=spec.require_tls, places=spec.places, endpoint=spec.endpoint, sync_strict=spec.sync_strict,
         bindir=spec.local.bindir, image=spec.compose.image, sidecars=spec.sidecars, kinds=[kind.name for kind in KINDS],
     )  # fmt: skip
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]

@@ -10,6 +10,7 @@ from haop.clock import SYSTEM_CLOCK
 from haop.control.audit import audited
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import session
+from haop.model.confirming import ARCHIVE
 from haop.model.endpoint import Endpoint
 from haop.operations.cluster import Cluster
 from haop.postgres import filling, live_objects, loading_role
@@ -50,10 +51,12 @@ def destination(cluster: Cluster, wish: Wish) -> Endpoint:
 
     Raises:
         NoPrimary: there is none.
-        Refused: it does not have the database.
+        Refused: it does not have the database, or its commits wait for a standby that is away.
     """
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
+    if cluster.project.spec.sync_strict and not primary.server.confirming - {ARCHIVE}:
+        raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         if not live_objects.has_database(link, wish.database):
             name = quoted(wish.database, live_objects.names(link, []).keywords)

@@ -44,7 +44,8 @@ def doctor(
     \b
     --fix changes only the following, and records each change in haop events:
       file modes of .env and of secrets; missing lines in .gitignore; an outdated stack/ without manual edits;
-      the restart policy of a fenced container; missing slots; slots that belong to no node (asks, or --yes)
+      the restart policy of a fenced container; missing slots; slots that belong to no node (asks, or --yes);
+      etcd's NOSPACE alarm
 
     \b
     Exit codes: 0 no errors, 3 errors, 4 no primary or two primaries.

@@ -24,7 +24,7 @@ def logs(
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Show new entries as they are written, until Ctrl-C.")
     ] = False,
-    node: Annotated[list[str] | None, node_option("Only this node; repeatable.")] = None,
+    node: Annotated[list[str] | None, node_option("Only this node, or a service such as etcd-h1; repeatable.")] = None,
     since: SinceOption = None,
     level: Annotated[
         Literal["info", "notice", "warning", "error", "fatal", "panic"] | None,
@@ -34,7 +34,8 @@ def logs(
 ) -> None:
     """Show the logs of all nodes and haop's events, by time.
 
-    Equal entries in a row are shown once, with their number; not with --follow or --json.
+    Equal entries in a row are shown once, with their number; not with --follow or --json. Over several hosts it also
+    shows the logs of etcd and of the watchers.
 
     \b
     Examples:
@@ -72,19 +73,23 @@ def events(
     restart, changes of the synchronous standbys) are removed after 4 to 8 MB of newer events. Failovers, switchovers,
     rebuilds, adoptions and drills are kept forever.
 
+    Over several hosts it also lists Patroni's failovers, and other operators' commands of the last 90 days.
+
     \b
     Examples:
       haop events --last 20
       haop events --since 24h --json | jq 'select(.outcome != "done")'
     """
     from dataclasses import asdict
+    from functools import partial
 
     from haop.cli import console
     from haop.model.text import one_line
     from haop.operations import logs
 
     project = load_project(ctx)
-    for event in logs.events(project, since=_start(since), last=last):
+    warn = partial(typer.secho, fg="yellow", err=True)
+    for event in logs.events(project, since=_start(since), last=last, warn=warn):
         if as_json:
             at = event.at.isoformat(timespec="milliseconds")
             console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))

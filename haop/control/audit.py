@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 
 from haop.clock import SYSTEM_CLOCK, Clock
+from haop.control import shared_events
 from haop.errors import HaopError, Refused
 from haop.project import Project
 
@@ -21,6 +22,7 @@ def record(
 ) -> None:  # fmt: skip
     """Write an audit line for one step of an operation, whose later steps may fail."""
     project.record(action, outcome, at=clock.now(), node=node, detail=detail)
+    shared_events.share(project)
 
 
 @contextmanager
@@ -29,6 +31,8 @@ def audited(
 ) -> Iterator[Outcome]:
     """Record the action with its outcome and duration. A refused action changed nothing and is not recorded."""
     begun, outcome = clock.monotonic(), Outcome()
+    if action == "down" and project.spec.places:  # at its end there is no etcd to tell the other operators
+        record(project, action, "etcd stops, too", outcome="begun", clock=clock)
     try:
         yield outcome
     except Refused:
@@ -54,3 +58,4 @@ def audited(
                     action, outcome.word, at=clock.now(), node=node,
                     duration_seconds=clock.monotonic() - begun, detail=outcome.detail,
                 )  # fmt: skip
+                shared_events.share(project)

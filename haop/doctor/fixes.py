@@ -13,6 +13,7 @@ from haop.model.diagnosis import Gap
 from haop.model.examined import ContainerSeen
 from haop.operations import render
 from haop.operations.cluster import Cluster
+from haop.patroni import maintenance
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import ENV, STATE, Project
@@ -36,6 +37,7 @@ def plan(project: Project, facts: Facts) -> tuple[Fix, ...]:
         *_file_modes(project, facts),
         *_gitignore(project, facts),
         *_stack(project, facts),
+        *_etcd(project, facts),
         *_cluster(project, facts),
     )
 
@@ -99,6 +101,12 @@ def _stack(project: Project, facts: Facts) -> Iterator[Fix]:
 
 def _render(project: Project) -> None:
     render.refresh(Cluster.of(project))
+
+
+def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:
+    if "etcd-full" in facts.finding_codes:
+        title = "compact and defragment etcd, disarm its alarm"
+        yield Fix("etcd-full", title, lambda: maintenance.make_room(maintenance.members(project.spec), project.tls))
 
 
 def _cluster(project: Project, facts: Facts) -> Iterator[Fix]:

@@ -24,7 +24,6 @@ def verify_replay(nodes: Nodes, observed: ClusterStatus) -> None:
     """
     assert observed.primary
     with connected(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as link:
-        link.execute("SET synchronous_commit = local")  # who confirms commits may be away
         token = replication.write_token(link, f"haop {SYSTEM_CLOCK.now().isoformat()}")
     await_replay(nodes, token, observed.replaying)
 

@@ -38,6 +38,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
         *_durability(spec, status),
         *_tls(status),
         *_archiving(status),
+        *_ignored(spec),
     ]
     for node in spec.nodes:
         findings += [*_node(status, node), *_slot(status, node)]
@@ -147,20 +148,28 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     if spec.zero_loss and problem:
         hint = "haop up; if the archive cannot receive: haop logs --node backup"
         yield Finding(code="zero-loss-off", severity=Severity.ERROR, message=problem, node="backup", hint=hint)
-    if spec.durability is not Durability.SYNC:
-        return
-    standbys = [sender for sender in primary.server.senders if sender.application_name != ARCHIVE]
-    synchronous = [s for s in standbys if s.sync_state in {"sync", "quorum"} and s.state == "streaming"]
+    if spec.durability is Durability.SYNC:
+        yield from _sync(spec, primary)
+
+
+def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
+    confirming = primary.server.confirming
     if primary.server.synchronous_standby_names in {"", quorum([ARCHIVE])}:
         yield Finding(
-            code="sync-unsatisfied", severity=Severity.WARNING, node=primary.name,
+            code="sync-unsatisfied", severity=Severity.ERROR if spec.sync_strict else Severity.WARNING,
+            node=primary.name,
             message="durability is sync, but synchronous_standby_names is empty: commits are on the primary only",
             hint="start the standbys and set it: haop up",
         )  # fmt: skip
-    elif not synchronous:
+    elif confirming <= {ARCHIVE}:
+        # Patroni's strict mode waits for "*", which is any receiver of WAL.
+        effect = "only the archive confirms commits" if confirming and spec.places else "commits are blocked"
+        hint = "start a standby: haop up"
+        if spec.sync_strict:
+            hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"
         yield Finding(
             code="sync-unsatisfied", severity=Severity.ERROR, node=primary.name,
-            message="no synchronous standby: commits are blocked", hint="start a standby: haop up",
+            message=f"no synchronous standby: {effect}", hint=hint,
         )  # fmt: skip
 
 
@@ -184,6 +193,15 @@ def _archiving(status: ClusterStatus) -> Iterator[Finding]:
                 f"oldest for {archiving.waiting_seconds:.0f} s, and fill the disk",
                 hint=f"fix archive_command; see its errors: haop logs --node {node.name} --level warning",
             )  # fmt: skip
+
+
+def _ignored(spec: ClusterSpec) -> Iterator[Finding]:
+    if spec.ignored_keys:
+        yield Finding(
+            code="key-ignored", severity=Severity.INFO,
+            message=f'no effect with runtime = "{spec.runtime}": {", ".join(spec.ignored_keys)}',
+            hint="remove these keys from haop.toml",
+        )  # fmt: skip
 
 
 def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
@@ -232,10 +250,10 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
             message=f"{name} cannot follow the primary: {diverged}",
             hint=f"make it a standby again: haop rejoin {name} (discards the writes that only {name} has)",
         )  # fmt: skip
-    elif not status.streams(name) and slot and slot.wal_status == "lost":
+    elif (is_lost := not status.streams(name) and slot and slot.wal_status == "lost") or status.lacks_wal(name):
         yield Finding(
             code="wal-removed", severity=Severity.ERROR, node=name,
-            message=f"the primary no longer has the WAL that {name} needs (its slot is lost)",
+            message=f"the primary no longer has the WAL that {name} needs{' (its slot is lost)' if is_lost else ''}",
             hint=f"clone it again: haop rebuild {name}",
         )  # fmt: skip
     elif waits := status.replay_hold(name):
@@ -272,7 +290,8 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
     if not status.primary or status.primary.name == node.name:
         return
     slot = status.slot(node.slot)
-    command = f"haop rebuild {node.name}" if status.node(node.name).service.needs_rebuild else "haop up"
+    needs_rebuild = status.node(node.name).service.needs_rebuild or status.lacks_wal(node.name)
+    command = f"haop rebuild {node.name}" if needs_rebuild else "haop up"
     if slot is None:
         yield Finding(
             code="slot-missing", severity=Severity.WARNING, node=node.name,

@@ -85,6 +85,7 @@ class Server:
     delay: str | None = None  # of a standby that replays late on purpose: its recovery_min_apply_delay
     forks: tuple[Fork, ...] = ()
     inserted: Lsn | None = None  # of a primary: the end of its WAL, of which the last may be in memory only
+    oldest_wal: Lsn | None = None  # of a primary: the start of its oldest WAL segment
     archiving: Archiving | None = None  # of a primary with an archive
     upstream: Endpoint | None = None  # of a standby: the host and port in its primary_conninfo
     data_directory: str = ""
@@ -94,6 +95,12 @@ class Server:
     def wal_end(self) -> Lsn:
         """The end of the WAL that this server has, replayed or only received."""
         return max(self.lsn, self.received_lsn or self.lsn)
+
+    @property
+    def confirming(self) -> frozenset[str]:
+        """The receivers of its WAL that are streaming and synchronous."""
+        synchronous = (sender for sender in self.senders if sender.sync_state in {"sync", "quorum"})
+        return frozenset(sender.application_name for sender in synchronous if sender.state == "streaming")
 
     @property
     def replay_paused(self) -> bool:

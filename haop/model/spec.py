@@ -29,6 +29,7 @@ NODES_AT_LEAST, NODES_AT_MOST = 2, 9
 RUNTIMES = ("compose", "local", "hosts")
 ENVIRONMENTS = ("test", "production")
 
+_IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # tables, by runtime
 _WORD = re.compile(r"[a-z]+")
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
 # Of the database and its owner. They stand between quotes in scripts and SQL, and as they are in URLs.
@@ -100,6 +101,7 @@ class ClusterSpec:
     runtime: str = "local"
     engine: str = "streaming"
     durability: Durability = Durability.ASYNC
+    sync_strict: bool = False  # commits wait while no standby confirms them; otherwise they go on with one copy
     environment: str = "test"
     database: str = "app"
     owner: str = "app"
@@ -116,6 +118,7 @@ class ClusterSpec:
     endpoint: ProxySpec | None = None  # on one machine its services are sidecars; over hosts, the engine's
     pages: PagesSpec | None = None  # of the application, which a drill asks for
     places: HostsSpec | None = None  # of runtime hosts
+    ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
 
     def host_of(self, service: str) -> str:
         """The host of a service: a node has its own, the sidecars have one together, others are named after it."""
@@ -193,6 +196,7 @@ class ClusterSpec:
             runtime=runtime,
             engine=engine,
             durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
+            sync_strict=cluster.flag("sync_strict", default=False),
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
             database=database.name("name", SQL_NAME, _SQL_NAME_RULE),
             owner=database.name("owner", SQL_NAME, _SQL_NAME_RULE),
@@ -210,7 +214,10 @@ class ClusterSpec:
             sidecars=sidecars,
             endpoint=places.endpoint if places else _endpoint(top, runtime),
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
+            ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
+        if spec.sync_strict and spec.durability is not Durability.SYNC:
+            raise SpecError("cluster.sync_strict", 'only with durability = "sync"; set that, or remove this key')
         _check_tellers(spec)
         _check_names(spec, document)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))

@@ -121,6 +121,17 @@ class ClusterStatus:
             and sender.state == "streaming"
         )
 
+    def lacks_wal(self, name: str) -> bool:
+        """Whether that standby asks for WAL that the primary has removed. Its slot may not tell: Patroni replaces it.
+
+        A standby without a received position still replays the WAL that it has, and has not asked yet.
+        """
+        node, oldest = self.node(name), self.primary.server.oldest_wal if self.primary else None
+        if not isinstance(node, Reachable) or node.server.received_lsn is None or oldest is None:
+            return False
+        sender = self.sender(name)
+        return node.server.wal_end < oldest and not (sender and sender.state == "streaming")
+
     def replay_hold(self, name: str) -> str | None:
         """Why a standby does not connect yet: its replay is paused or delayed. None if that is not the reason.
 

@@ -1,15 +1,34 @@
 """Report a full disk as such: PostgreSQL fails in many ways without disk space."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
+from itertools import compress
 
 from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
+from haop.model.finding import Finding, Severity
+from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
+from haop.postgres import room
 from haop.postgres.answers import DISK_FULL
 
 _MESSAGE = "No space left on device"
+
+
+def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """Servers that answer, but cannot write. That of a primary names no node, so that a switchover stays possible."""
+    nodes = [*status.reachable]
+    with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
+        full = [*pool.map(lambda node: room.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
+    for node in compress(nodes, full):
+        is_primary = node in status.primaries
+        yield Finding(
+            code="disk-full", severity=Severity.ERROR, node=None if is_primary else node.name,
+            message=f"the disk of {node.name} is full: {'writes fail' if is_primary else 'its replication will stop'}",
+            hint="make room on it, but delete nothing in pg_wal; to see what retains WAL: haop doctor",
+        )  # fmt: skip
 
 
 @contextmanager

@@ -1,11 +1,13 @@
 """`haop logs`: the logs of the nodes and haop's own events, by time."""
 
 import heapq
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import groupby, islice, takewhile
 
-from haop.errors import HaopError
+from haop.control import shared_events
+from haop.errors import ConnectionFailed, HaopError
+from haop.model.hosts import WATCHER
 from haop.model.service import LogLine
 from haop.operations.cluster import Cluster
 from haop.postgres.log import LEVELS
@@ -19,6 +21,8 @@ def merged(
     """The log entries of these nodes, oldest first; without names, of all nodes, with haop's own events."""
     spec = cluster.project.spec
     others = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
+    if spec.places:
+        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.places.hosts)]
     names = [name if name in others else cluster.require_node(name) for name in nodes]
     names = names or [*(node.name for node in spec.nodes), *others]
     entries = cluster.runtime.logs(names, follow=follow, since=since)
@@ -35,18 +39,27 @@ def folded(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
         yield next(equal), 1 + sum(1 for _ in equal)  # noqa: B031 - the first, then those after it
 
 
-def events(project: Project, *, since: datetime | None = None, last: int | None = None) -> Iterator[Event]:
-    """The audit trail, with the unexpected exits of services, if the runtime knows them.
+def events(
+    project: Project, *, since: datetime | None = None, last: int | None = None,
+    warn: Callable[[str], None] = lambda _: None,
+) -> Iterator[Event]:  # fmt: skip
+    """The audit trail, with the unexpected exits of services, and over several hosts with the events in etcd.
 
     Args:
         project: the project.
         since: omit older events.
         last: only that many, the newest ones.
+        warn: is told which events are missing.
     """
-    ended = [event for event in _endings(project) if since is None or event.at >= since]
+    more = _endings(project)
+    try:
+        more += shared_events.of_others(project)
+    except ConnectionFailed:
+        warn("etcd does not answer: Patroni's failovers and the commands of other operators are missing")
+    more = sorted((event for event in more if since is None or event.at >= since), key=_at)
     if last is None:
-        return heapq.merge(project.events(since), ended, key=_at)
-    newest = heapq.merge(project.newest_events(), reversed(ended), key=_at, reverse=True)
+        return heapq.merge(project.events(since), more, key=_at)
+    newest = heapq.merge(project.newest_events(), reversed(more), key=_at, reverse=True)
     selected = [*takewhile(lambda event: since is None or event.at >= since, islice(newest, last))]
     return reversed(selected)
 
@@ -61,11 +74,10 @@ def _endings(project: Project) -> list[Event]:
         endings = runtime.endings() if isinstance(runtime, Unattended) else ()
     except HaopError:  # without Docker or .env, the audit trail is still readable
         return []
-    exits = (
+    return [
         Event(at=e.at, actor="docker", action="container", node=e.service, outcome="exited", detail=e.how)
         for e in endings
-    )
-    return sorted(exits, key=_at)
+    ]
 
 
 def _own(project: Project, since: datetime | None) -> Iterator[LogLine]:

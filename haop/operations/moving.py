@@ -105,6 +105,7 @@ def _files(old: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
     made = replace(
         made, name=wishes.name or name_from(folder), database=spec.database, owner=spec.owner, nodes=renamed,
         parameters=spec.parameters, places=replace(made.places, followers=names, allow=_clients(spec)),
+        sync_strict=spec.sync_strict,
         compose=replace(made.compose, image=spec.compose.image),  # its extensions, and how it sorts text
     )  # fmt: skip
     files = rendering.project(made)

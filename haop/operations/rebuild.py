@@ -57,7 +57,6 @@ def _copy_backup(cluster: Cluster, node: str, progress: Progress) -> list[str]:
         raise NoPrimary("no primary", hint="haop status")
     # The copy ends with the last commit, and the primary must still have the WAL after that.
     with connected(primary.endpoint, cluster.accounts.admin) as link:
-        link.execute("SET synchronous_commit = local")
         replication.write_token(link, "rebuild")
     try:
         recovery = Recovery.of_running(cluster, Target(), progress)

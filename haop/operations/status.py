@@ -17,7 +17,7 @@ from haop.model.notify import ADDRESSES, EXAMPLES
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.operations import access
+from haop.operations import access, full_disk
 from haop.operations.cluster import Cluster
 from haop.sidecars.monitoring import Monitoring
 
@@ -55,7 +55,7 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
         )  # fmt: skip
     findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
     findings += (*access.findings(cluster, status), *endpoint_findings.findings(cluster, status))
-    findings += (*backup_findings.findings(cluster, status),)
+    findings += (*backup_findings.findings(cluster, status), *full_disk.findings(cluster, status))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), addons)
 

@@ -117,6 +117,7 @@ def read_ledger(endpoint: Endpoint, admin: Login, database: str) -> Found:
 def drop_ledger(endpoint: Endpoint, admin: Login, database: str) -> Lsn:
     """Drop the tables and their schema; returns the WAL position."""
     with connected(endpoint, replace(admin, database=database), answer_seconds=60) as connection:
+        connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not have come back
         _drop(connection)
         return replication.flushed(connection)
 

@@ -26,6 +26,7 @@ def ask(connection: BoundedConnection) -> Server:
         role=Role(row.pop("role")),
         lsn=Lsn.parse(row.pop("lsn") or "0/0"),
         inserted=_lsn(row.pop("inserted")),
+        oldest_wal=_lsn(row.pop("oldest_wal")),
         received_lsn=_lsn(row.pop("received_lsn")),
         forks=forks(row.pop("history") or ""),
         upstream=place(row.pop("upstream") or ""),

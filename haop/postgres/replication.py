@@ -114,8 +114,10 @@ def base_backup(connection: BoundedConnection, node: str) -> tuple[int, int] | N
 def write_token(connection: BoundedConnection, token: str) -> Lsn:
     """Write a token to the WAL, wait until it is flushed, and return a position after it.
 
-    A logical decoding message is a WAL record that changes no table and that every standby replays.
+    A logical decoding message is a WAL record that changes no table and that every standby replays. From then on
+    the session's commits wait for no standby: those that confirm may be away.
     """
+    connection.execute("SET synchronous_commit = local")
     connection.execute("SELECT pg_logical_emit_message(true, 'haop', %s)", [token])
     return flushed(connection)
 

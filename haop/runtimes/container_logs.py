@@ -2,13 +2,15 @@
 
 import queue
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
+from haop.model.hosts import VOTER
 from haop.model.service import Ending, LogLine, Problem
+from haop.patroni import etcd_log
 from haop.postgres import log
 
 if TYPE_CHECKING:
@@ -63,7 +65,7 @@ def merged(logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | 
         since: the time of the oldest entry.
     """
     shown = since
-    old = (log.parse(containers.log(name, since, follow=False), name) for name, containers in logs.items())
+    old = (_parse(containers.log(name, since, follow=False), name) for name, containers in logs.items())
     for line in log.merged(old, since):
         yield line
         shown = line.at
@@ -82,6 +84,10 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
             return
         yield from reversed(entries[1:])  # the first may be truncated
         count = len(entries) - 1
+
+
+def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
+    return log.parse(map(etcd_log.as_postgres, lines) if name.startswith(VOTER) else lines, name)
 
 
 def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:
@@ -106,5 +112,5 @@ def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iter
         while not lines.empty():
             name, line = lines.get()
             batch[name].append(line)
-        entries = log.merged((log.parse(new, name) for name, new in batch.items()), after)
+        entries = log.merged((_parse(new, name) for name, new in batch.items()), after)
         yield from (entry for entry in entries if entry.at != after)

@@ -18,7 +18,10 @@ from haop.model.server import Role
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.postgres import replication
+from haop.postgres.connection import connected
 from haop.postgres.probing import ProbeConnection
+from haop.project import load
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
@@ -164,6 +167,38 @@ def test_writes_do_not_wait_for_senders_that_are_stopped(runtime: str) -> None:
             finally:
                 for (pid,) in pids:
                     os.kill(int(str(pid)), signal.SIGCONT)
+
+
+def test_with_sync_strict_no_commit_has_only_one_copy(runtime: str, haop: Haop) -> None:
+    """Neither after the last standby has failed, nor after a failover to it. Time is told to the guard's part."""
+    with support.folder() as folder:
+        root = support.make_project(folder / "shop", runtime=runtime, durability="sync").project.root
+        config = root / "haop.toml"
+        config.write_text(config.read_text().replace("# sync_strict", "sync_strict"))
+        with support.running(Cluster.of(load(root))) as shop:
+            up(shop, Quiet())
+            old, new = support.primary_of(shop), support.standby_of(shop)
+            shop.runtime.kill(new)
+            confirming = SyncStandbys(support.streaming(shop))
+            for now in (0.0, 10 * DEGRADE_SECONDS):
+                assert confirming.reconcile(shop.engine.observe(), now) == ()
+            assert asked(shop) == f'ANY 1 ("{new}")'
+            with connected(shop.runtime.endpoint(old), shop.accounts.admin) as link:
+                replication.restore_point(link, "haop's own commits do not wait")
+            support.sql(shop, old, "ALTER SYSTEM RESET synchronous_standby_names")  # as in restored data
+            support.sql(shop, old, "SELECT pg_reload_conf()")
+            wait_until(lambda: asked(shop) == 'ANY 1 ("db1", "db2")', deadline=10, waiting_for="the default")
+            up(shop, Quiet())
+
+            shop.runtime.kill(old)
+            assert haop("-C", str(root), "failover", "--yes").code == 0
+            assert (support.primary_of(shop), asked(shop)) == (new, f'ANY 1 ("{old}")')
+            with writing(shop, new) as write:
+                write.set()
+                waits = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+                wait_until(lambda: support.sql(shop, new, waits), deadline=30, waiting_for="the commit to wait")
+                assert haop("-C", str(root), "up", "--yes").code == 0
+            assert support.sql(shop, new, "SELECT count(*) FROM waits") == [(1,)]
 
 
 def look(server: ProbeConnection, before: FlushProgress | None, at: float) -> FlushProgress:

@@ -21,11 +21,13 @@ from tests.observed import cluster, fenced, finding_codes, haop_toml, primary, s
 HEALTHY, DEGRADED, NO_PRIMARY, TWO_PRIMARIES = Health
 MB = 2**20
 ASYNC, SYNC = haop_toml(), haop_toml(durability=Durability.SYNC)
+STRICT = haop_toml(durability=Durability.SYNC, sync_strict=True)
 ZERO_LOSS = haop_toml(sidecars={"backup": Archive(repository="/mnt", zero_loss=True)})
 HINTS = haop_toml(parameters={"wal_log_hints": "on"})
 NAMED = 'ANY 1 ("db2")'  # synchronous_standby_names
 BY_HAND = ServiceState(State.STOPPED, fenced=True, intruder="process 4711")
 MOVED = ServiceState(State.RUNNING, origin="/srv/shop", files_missing=True)
+RECYCLED = primary("db1", 20 * MB, oldest_wal=Lsn(16 * MB))
 PROMOTED_AT_10, PROMOTED_AT_12 = ((Fork(timeline=1, at=Lsn(at)),) for at in (10, 12))  # the end of timeline 1
 
 
@@ -90,6 +92,15 @@ SITUATIONS = [
     row("slot lost: the standby was away for too long",
         cluster(primary("db1"), standby("db2", receiver=None), slots=[slot("db2", active=False, status="lost")]),
         DEGRADED, "error wal-removed db2", "error slot-lost db2"),
+    row("slot replaced by Patroni, and the standby asks for removed WAL",
+        cluster(RECYCLED, standby("db2", received=16 * MB - 1, receiver=None)),
+        DEGRADED, "error wal-removed db2", "warning slot-inactive db2"),
+    row("standby asks for the primary's oldest WAL",
+        cluster(RECYCLED, standby("db2", received=16 * MB, receiver=None)),
+        DEGRADED, "error not-streaming db2", "warning slot-inactive db2"),
+    row("standby still replays the WAL that it has",
+        cluster(RECYCLED, standby("db2", receiver=None)),
+        DEGRADED, "error not-streaming db2", "warning slot-inactive db2"),
 
     # durability = "sync": a commit waits for a standby.
     row("sync, and the standby confirms", cluster(primary("db1", synchronous_standby_names=NAMED), standby("db2")),
@@ -98,6 +109,8 @@ SITUATIONS = [
         DEGRADED, "error sync-unsatisfied db1", "error unreachable db2", "warning slot-inactive db2", spec=SYNC),
     row("sync, but PostgreSQL waits for no standby", cluster(primary("db1"), standby("db2")),
         DEGRADED, "warning sync-unsatisfied db1", spec=SYNC),
+    row("sync_strict, but PostgreSQL waits for no standby", cluster(primary("db1"), standby("db2")),
+        DEGRADED, "error sync-unsatisfied db1", spec=STRICT),
 
     # zero_loss = true: a commit waits for the archive.
     row("zero_loss, but PostgreSQL does not wait for the archive", cluster(primary("db1"), standby("db2")),
@@ -124,6 +137,8 @@ SITUATIONS = [
     row("archive_command hangs for more than 5 minutes",
         cluster(primary("db1", archiving=Archiving(failing=False, waiting=9, waiting_seconds=301.0)), standby("db2")),
         DEGRADED, "warning archiving"),
+    row("a key without effect", cluster(primary("db1"), standby("db2")),
+        HEALTHY, "info key-ignored", spec=haop_toml(ignored_keys=("local.user",))),
     row("project folder moved while the cluster runs", cluster(primary("db1", service=MOVED), standby("db2")),
         DEGRADED, "error folder-lost"),
 ]  # fmt: skip

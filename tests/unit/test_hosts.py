@@ -94,6 +94,13 @@ def test_a_majority_decides_over_hosts_and_nowhere_else(runtime: str, engine: st
         ClusterSpec.from_toml(given)
 
 
+def test_sync_strict_needs_sync() -> None:
+    given = document("h1", "h2", "h3")
+    given["cluster"]["sync_strict"] = True
+    with pytest.raises(SpecError, match=r'cluster\.sync_strict: only with durability = "sync"'):
+        ClusterSpec.from_toml(given)
+
+
 def test_nodes_of_different_hosts_may_have_the_same_port() -> None:
     given = document("h1", "h2", "h3")
     for node in given["nodes"]:

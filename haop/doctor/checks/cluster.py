@@ -33,6 +33,9 @@ _SUPERUSER = "The pooler gets no verifier of a superuser: with one it could take
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
 _HIDDEN = "Patroni may promote a node that no application knows."
+_QUOTA = (
+    "After its NOSPACE alarm etcd refuses writes until the alarm is disarmed (etcd's documentation, 'Maintenance')."
+)
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
@@ -135,6 +138,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
     _check("nobody-told", "somebody gets the alerts", "An alert that reaches nobody is none."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),
+    _check("key-ignored", "every key of haop.toml has an effect", "A key without effect promises what is not done."),
     _check("folder-lost", "the files of all running nodes exist", _FOLDER, _status_gaps),
     _check("foreign-node", "all nodes belong to one cluster", _STRANGE, _node_gaps),
     _check("versions-differ", "all nodes run the same version", _LIBRARY, _node_gaps),
@@ -151,6 +155,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("tablespace", "every tablespace is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),
+    _check("disk-full", "every server can write to its disk", "A server with a full disk still answers.", _node_gaps),
     _check("sync-unsatisfied", "there is a synchronous standby", _SYNC, _primary_gaps),
     _check("zero-loss-off", "commits wait for the archive", _PROMISE, _primary_gaps),
     _check("backup-disk", "the backups have a disk of their own", "One broken disk would take the database and them."),
@@ -165,6 +170,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("backup-disk-full", "the backups' disk has space", "Without space, no WAL is archived."),
     _check("backup-unknown", "the backup service answers", _BACKUP),
     _check("etcd-silent", "every member of etcd answers", _VOTES, runtime="hosts"),
+    _check("etcd-full", "etcd accepts writes", _QUOTA, runtime="hosts"),
     _check("patroni-silent", "Patroni of the primary answers", _VOTES, runtime="hosts"),
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),

@@ -167,6 +167,9 @@ class PatroniNodes(Nodes):
             for name in nodes:
                 if status.node(name).service.state is State.STOPPED:
                     raise HaopError(f"{name} has ended", hint=f"haop logs --node {name}")
+                if status.lacks_wal(name):
+                    problem = f"the primary no longer has the WAL that {name} needs"
+                    raise HaopError(problem, hint=f"clone it again: haop rebuild {name}")
             well = all(status.streams(name) or status.replay_hold(name) for name in nodes)
             if well and not self.lacks_candidate(status):
                 return status

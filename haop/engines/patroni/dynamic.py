@@ -31,6 +31,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "maximum_lag_on_failover": 2**20,
         # A leader that is cut off acknowledges nothing then: without a majority no commit is complete.
         "synchronous_mode": "quorum" if spec.durability is Durability.SYNC else False,
+        "synchronous_mode_strict": spec.sync_strict,
         "failsafe_mode": True,  # the primary stays while etcd is away, if every node agrees
         "check_timeline": True,
         "primary_start_timeout": 30,

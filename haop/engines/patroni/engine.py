@@ -48,7 +48,9 @@ class PatroniEngine(PatroniNodes):
     def alone(self, command: str) -> Iterator[None]:
         """Hold the lock in etcd. If etcd does not run yet, `converge` takes it later."""
         self.lock = self.shared_lock(command)
-        if not self.lock.acquire() and command not in _WITHOUT_ETCD:
+        if not (locked := self.lock.acquire()) and command not in {"down", "render"}:
+            troubles.require_room(self)
+        if not locked and command not in _WITHOUT_ETCD:
             raise Refused(
                 "no member of etcd answers, or they have no majority", hint="haop status; start them: haop up"
             )

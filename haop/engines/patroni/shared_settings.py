@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from haop.control.audit import record
-from haop.engines.patroni import voting
+from haop.engines.patroni import strictness, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
@@ -61,6 +61,7 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
             document["slots"] = {**dict.fromkeys(current.get("slots") or ()), **wanted["slots"]}
         nodes.request(primary, "/config", document, method="PATCH")
         record(nodes.project, "change Patroni's configuration", ", ".join(changed))
+    strictness.converge(nodes, primary)
     if "postgresql" in changed:
         asked = wanted["postgresql"]["parameters"]
 

@@ -1,22 +1,27 @@
 """What is wrong with Patroni and etcd themselves, beside what the servers say."""
 
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from itertools import repeat
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import ConnectionFailed
+from haop.errors import ConnectionFailed, Refused
+from haop.model.endpoint import Endpoint
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.patroni import etcd
+from haop.patroni import etcd, maintenance
+from haop.patroni.maintenance import Condition
 from haop.patroni.rest import SECONDS
 
 _SILENT_SECONDS = 0.5
+_FULL = Finding(
+    code="etcd-full", severity=Severity.ERROR,
+    message="etcd refuses writes (alarm NOSPACE): no automatic failover", hint="haop doctor --fix",
+)  # fmt: skip
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
-    """Members of etcd that do not answer; a pause; a leader that is not the primary."""
+    """Members of etcd that do not answer; its alarm; a pause; a leader that is not the primary."""
     places, tls = nodes.spec.places, nodes.project.tls
     assert places
     if not (tls / "haop.key").exists():  # nothing was started yet
@@ -25,15 +30,36 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     # A host that is known to be silent has cost its deadline already.
     gone = {nodes.spec.host_of(node.name) for node in status.nodes if node.service.state is State.UNKNOWN}
     patience = [_SILENT_SECONDS if voter in gone else SECONDS for voter in places.voters]
-    with ThreadPoolExecutor(len(places.voters), thread_name_prefix="etcd") as pool:
-        well = pool.map(etcd.votes, nodes.voters(), repeat(tls), patience)
-        silent = [voter for voter, votes in zip(places.voters, well, strict=True) if not votes]
-    if silent:
+    found = maintenance.conditions(nodes.voters(), tls, patience)
+    if Condition.FULL in found.values():
+        yield _FULL
+    if silent := [name for name, each in zip(places.voters, found.values(), strict=True) if each is Condition.SILENT]:
         yield _etcd(silent, len(places.voters))
         if len(silent) > len(places.voters) // 2:
             return  # Patroni itself waits for etcd, and does not answer
+    yield from _pause(nodes, [member for member, each in found.items() if each is not Condition.SILENT])
     if status.primary:
         yield from _patroni(nodes, status, status.primary.name)
+
+
+def require_room(nodes: PatroniNodes) -> None:
+    """Refuse a command that needs to write to etcd, if etcd's alarm forbids that.
+
+    Raises:
+        Refused: it does.
+    """
+    if Condition.FULL in maintenance.conditions(nodes.voters(), nodes.project.tls).values():
+        raise Refused(_FULL.message, hint=_FULL.hint)
+
+
+def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding]:
+    """Read from etcd: a pause matters most while there is no primary, and then no Patroni may be running."""
+    with suppress(ConnectionFailed):  # they answered a moment ago: the next observation reports it
+        if (etcd.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
+            yield Finding(
+                code="guard-paused", severity=Severity.WARNING, message="Patroni is paused: no automatic failover",
+                hint="haop guard resume",
+            )  # fmt: skip
 
 
 def _etcd(silent: list[str], count: int) -> Finding:
@@ -62,11 +88,6 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
             hint=f"haop restart {primary}",
         )  # fmt: skip
         return
-    if cluster.get("pause"):
-        yield Finding(
-            code="guard-paused", severity=Severity.WARNING, message="Patroni is paused: no automatic failover",
-            hint="haop guard resume",
-        )  # fmt: skip
     if lacks_candidate:
         yield Finding(
             code="no-candidate", severity=Severity.WARNING,

@@ -123,7 +123,7 @@ class _Converging:
             # Running nodes, too: from now on Docker may restart them.
             self.start((*names, *sidecars, *(name for name in self.nodes if self.runs(name))))
             primary_setup.make_database(self.members)
-            if self.members.spec.zero_loss:
+            if self.members.spec.zero_loss or self.members.spec.sync_strict:
                 sync_standbys.restore(self.members)  # clones may take hours
             self.await_clones(empty)
             self.await_streaming(frozenset(names))

@@ -116,7 +116,8 @@ class Members(Nodes):
         """Promote the standby of this connection, and create a slot for each other node. Every other primary is fenced.
 
         With durability sync, its commits wait for the other standbys from the first one on; if there are none, commits
-        are on the new primary only until one has joined. They wait for the archive if those of the old primary did.
+        are on the new primary only until one has joined, or with `sync_strict` they wait until then. They wait for the
+        archive if those of the old primary did.
 
         Raises:
             HaopError: it is not primary; or the record of unconfirmed standbys cannot be written, and nothing was
@@ -130,6 +131,8 @@ class Members(Nodes):
         note("promoting", name)
         if self.spec.synchronous:
             standbys = [node.name for node in status.standbys if node.name != name and self.sync]
+            if self.spec.sync_strict and not standbys:
+                standbys = [node.name for node in self.spec.nodes if node.name != name]
             ends = {node.name: -node.server.wal_end.position for node in status.standbys}  # the most advanced first
             names = [*standbys, *([ARCHIVE] if archived else [])]
             replication.set_synchronous(connection, possible(names, lambda each: (ends.get(each, 0), each)))

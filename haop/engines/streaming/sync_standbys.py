@@ -3,6 +3,8 @@
 With `backup.zero_loss`, commits also wait for the archive, which is treated like a standby. PostgreSQL can then wait
 for one certain standby only: if it is gone, another one takes its place at once.
 
+With `sync_strict`, the last standby is never removed: commits wait until it, or another one, confirms.
+
 The invariant, at every moment and whatever is killed: *a standby has every acknowledged write if it is not recorded as
 unconfirmed, is the most advanced of those that answer, and each one that does not answer is dispensable.* Therefore
 
@@ -119,6 +121,8 @@ class SyncStandbys:
         wanted = (current - gone) | back
         if not set_by_haop and not wanted:
             wanted = {*others}  # replaces a value that was set by hand; at worst commits wait longer
+        if self._project.spec.sync_strict and wanted <= {ARCHIVE}:
+            wanted |= (current - {ARCHIVE}) or ({*others} - {ARCHIVE})
         self._names = possible(wanted, lambda name: (name not in self._streaming_since, name not in current, name))
         if self._names != current or not set_by_haop:
             return (*changes, *self._change(primary, current, gone, degrade))
@@ -187,7 +191,8 @@ class SyncStandbys:
             silence = f"no confirmation from {_called(name)} for {degrade:g} s"
             yield f"{silence}; {primary.name} no longer waits for it{alone}"
         for name in sorted(wanted - current):
-            yield f"{_called(name)} is streaming; {primary.name} waits for it"
+            state = "is streaming" if name in self._streaming_since else "is not streaming"
+            yield f"{_called(name)} {state}; {primary.name} waits for it"
 
     def _record_confirmed(self, primary: Reachable, current: set[str]) -> Iterator[str]:
         record = unconfirmed.read(self._project)

@@ -6,6 +6,11 @@ SELECT
     timeline,
     CASE WHEN recovering THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END::text AS lsn,
     CASE WHEN NOT recovering THEN pg_current_wal_insert_lsn() END::text AS inserted,
+    CASE WHEN NOT recovering THEN (
+        SELECT (left(segment, 8) || '/0')::pg_lsn
+            + ('x' || right(segment, 8))::bit(32)::bigint * pg_size_bytes(current_setting('wal_segment_size'))
+        FROM (SELECT min(right(name, 16) COLLATE "C") FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$') AS oldest (segment)
+    ) END::text AS oldest_wal,
     CASE WHEN recovering THEN pg_last_wal_receive_lsn() END::text AS received_lsn,
     CASE
         WHEN NOT recovering THEN NULL

@@ -1,0 +1,98 @@
+"""The events of a cluster over several hosts that lie in etcd: every operator's commands, and Patroni's promotions."""
+
+import json
+import platform
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+from typing import Any
+
+from haop.clock import SYSTEM_CLOCK
+from haop.errors import ConnectionFailed
+from haop.model.lsn import Lsn
+from haop.project import Event, Project
+
+_KEPT = timedelta(days=90)
+_REPEATED = 20  # of the newest events: etcd may have been away when they happened
+_PROMOTING = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
+_SHARED = ("action", "outcome", "node", "duration_seconds", "detail")
+
+
+def share(project: Project) -> None:
+    """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
+    if not project.spec.places:
+        return
+    from haop.patroni import journal, maintenance  # noqa: PLC0415 - loads TLS, only for clusters over hosts
+
+    documents = {
+        f"{_stamp(event.at)} {event.action} {event.outcome}": {
+            "at": _stamp(event.at), "actor": f"{event.actor}@{platform.node()}",
+            **{name: getattr(event, name) for name in _SHARED},
+        }
+        for event in islice(project.newest_events(), _REPEATED)
+    }  # fmt: skip
+    oldest = _stamp(SYSTEM_CLOCK.now() - _KEPT)
+    with suppress(ConnectionFailed):
+        journal.add(maintenance.members(project.spec), project.tls, _folder(project), documents, oldest)
+
+
+def of_others(project: Project) -> list[Event]:
+    """The events in etcd that the project's audit trail does not have; none on one machine.
+
+    Raises:
+        ConnectionFailed: no member of etcd answers.
+    """
+    if not project.spec.places:
+        return []
+    from haop.patroni import journal, maintenance  # noqa: PLC0415 - see above
+
+    keys = _folder(project), f"/haop/{project.spec.name}/history"
+    documents, histories = journal.read(maintenance.members(project.spec), project.tls, *keys)
+    own = [*project.events()]
+    known = {(event.at, event.action, event.outcome) for event in own}
+    others = [event for event in _parsed(documents) if (event.at, event.action, event.outcome) not in known]
+    return [*others, *promotions(json.loads(histories[0]) if histories else [], [*own, *others])]
+
+
+def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> Iterator[Event]:
+    """Patroni's history as events: a failover, unless a command asked for it or the primary stayed the same.
+
+    Args:
+        history: for each timeline that has ended its number, its end and a reason; if Patroni has seen that, also the
+            time and the new primary (its documentation, "Cluster status endpoints").
+        commands: what operators have done.
+    """
+    spans = [
+        (event.at - timedelta(seconds=event.duration_seconds or 0), event.at)
+        for event in commands
+        if event.action.partition(" ")[0] in _PROMOTING
+    ]
+    former = None
+    for timeline, position, _, *seen in history:
+        when, node = (*seen, None, None)[:2]
+        if when:
+            at = datetime.fromisoformat(when).astimezone(UTC)
+            is_failover = node != former and not any(begin <= at <= end for begin, end in spans)
+            yield Event(
+                at=at, actor="patroni", action="failover" if is_failover else "promotion", outcome="done", node=node,
+                detail=f"timeline {timeline} ended at {Lsn(position)}",
+            )  # fmt: skip
+        former = node
+
+
+def _parsed(documents: Iterable[bytes]) -> Iterator[Event]:
+    for document in documents:
+        with suppress(ValueError, TypeError, KeyError):  # not an event of haop
+            values = json.loads(document)
+            at = datetime.fromisoformat(values["at"]).astimezone(UTC)
+            yield Event(at=at, actor=values["actor"], **{name: values[name] for name in _SHARED})
+
+
+def _folder(project: Project) -> str:
+    """Not below Patroni's prefix: every Patroni holds those keys in memory."""
+    return f"/haop-events/{project.spec.name}/"
+
+
+def _stamp(at: datetime) -> str:
+    return at.astimezone(UTC).isoformat(timespec="milliseconds")

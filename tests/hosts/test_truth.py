@@ -1,0 +1,327 @@
+"""Over three hosts haop tells what is the case: of commits, disks, etcd, WAL, failovers, other operators, and ssh."""
+
+import json
+import shutil
+from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from haop.engines.patroni import shared_settings
+from haop.engines.patroni.services import ETCD_IMAGE
+from haop.errors import ConnectionFailed, HostSilent
+from haop.hosts import reach
+from haop.model.containers import layout
+from haop.model.finding import Severity
+from haop.operations import status
+from haop.operations.cluster import Cluster
+from haop.operations.up import up
+from haop.patroni import etcd
+from haop.process import run
+from haop.project import load
+from haop.waiting import wait_until
+from tests import support
+from tests.conftest import require_hosts
+from tests.hosts.lab import hosts
+from tests.hosts.support import image
+
+# docker-py leaves a socket to the garbage collector when a host refuses the connection.
+pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+
+MB = 2**20
+DISK_MB = 400  # of db1
+DATA = layout(support.PATRONI_POSTGRES).data
+
+
+@pytest.fixture(scope="module")
+def lab():
+    require_hosts()
+    with support.folder() as folder:
+        images = [image(folder / "alone"), ETCD_IMAGE, f"postgres:{support.PATRONI_POSTGRES}"]
+        with hosts(3, images) as machines:
+            cluster = support.make_project(
+                folder / "shop", runtime="hosts", hosts=[host.option for host in machines], durability="sync", nodes=3,
+                parameters={"max_slot_wal_keep_size": "64MB", "wal_keep_size": "32MB"},
+            )  # fmt: skip
+            cluster.runtime.create(cluster.services(), support.Quiet().step)
+            volume = machines[0].folder / f"docker/volumes/{cluster.project.spec.name}_db1/_data"
+            options = f"size={DISK_MB}m,uid=999,gid=999,mode=700"
+            run((*machines[0].inside, "mount", "-t", "tmpfs", "-o", options, "tmpfs", str(volume)))
+            up(cluster, support.Quiet())
+            yield cluster, machines
+
+
+@pytest.fixture
+def shop(lab):
+    support.await_health(lab[0], deadline=90)
+    return lab[0]
+
+
+@pytest.fixture
+def command(haop, shop):
+    return lambda *arguments: haop("-C", str(shop.project.root), *arguments)
+
+
+@pytest.fixture
+def docker(lab):
+    """Runs a command of Docker on the container of a service."""
+    cluster, machines = lab
+    spec, engines = cluster.project.spec, {host.name: host.engine for host in machines}
+
+    def act(verb, service, *more):
+        return run(("docker", "-H", engines[spec.host_of(service)], verb, f"{spec.name}-{service}-1", *more)).stdout
+
+    return act
+
+
+def found(cluster):
+    return {finding.code: finding for finding in status.observe(cluster).findings}
+
+
+def lines(done):
+    assert done.code == 0, done.err
+    return [json.loads(line) for line in done.out.splitlines()]
+
+
+def ask_etcd(cluster, what, **document):
+    return etcd.ask(cluster.engine.voters(), cluster.project.tls, what, document)
+
+
+def await_primary(cluster):
+    return wait_until(lambda: cluster.engine.observe().primary, deadline=90, pause=0.2, waiting_for="a primary").name
+
+
+@contextmanager
+def edited(cluster, old, new):
+    config = cluster.project.root / "haop.toml"
+    before = config.read_text()
+    assert old in before
+    config.write_text(before.replace(old, new))
+    try:
+        yield Cluster.of(load(cluster.project.root))
+    finally:
+        config.write_text(before)
+
+
+def etcd_sizes(cluster):
+    asked = (etcd.ask([member], cluster.project.tls, "maintenance/status", {}) for member in cluster.engine.voters())
+    return [int(each["dbSize"]) for each in asked]
+
+
+def bloat_etcd(cluster):
+    """Returns the revision; everything before it is garbage."""
+    key, value = b64encode(b"/garbage").decode(), b64encode(bytes(MB)).decode()
+    for _ in range(24):
+        ask_etcd(cluster, "kv/put", key=key, value=value)
+    wait_until(lambda: min(etcd_sizes(cluster)) > 20 * MB, deadline=30, waiting_for="etcd's files to grow")
+    return ask_etcd(cluster, "kv/deleterange", key=key)["header"]["revision"]
+
+
+def test_keys_without_effect_are_reported(shop, command):
+    with edited(shop, "[objectives]", '[guard]\nenabled = false\n[local]\nuser = "ops"\n[objectives]') as cluster:
+        finding = found(cluster)["key-ignored"]
+        assert (finding.severity, finding.message.rpartition(": ")[2]) == (Severity.INFO, "guard.enabled, local.user")
+        assert command("status").code == 0
+
+
+def test_an_alias_keeps_its_capitals_and_a_refused_forwarding_is_named(shop, lab):
+    machine = lab[1][0]
+    keys, alias = machine.folder.parent, f"Shop-{shop.project.spec.name}"
+    config, authorized = Path(f"/etc/ssh/ssh_config.d/{alias}.conf"), keys / "id.pub"
+    host = replace(shop.project.spec.places.hosts[0], docker=f"ssh://root@{alias}")
+    key = authorized.read_text()
+    known = f" IdentityFile {keys}/id\n GlobalKnownHostsFile {keys}/known_hosts\n"
+    config.write_text(f"Host {alias}\n HostName {machine.address}\n{known}")
+    try:
+        with pytest.raises(HostSilent, match="Docker on h1 does not answer"):
+            reach.engine(replace(host, docker=f"{host.docker}/run/no-docker.sock"))
+        authorized.write_text(f"no-port-forwarding {key}")
+        with pytest.raises(HostSilent, match="the ssh server of h1 refuses to forward"):
+            reach.engine(host)
+        authorized.write_text(key)
+        assert run(("docker", "-H", reach.engine(host), "info", "--format", "{{.Name}}")).stdout.strip() == "h1"
+    finally:
+        authorized.write_text(key)
+        config.unlink()
+
+
+def test_logs_have_the_entries_of_etcd(command, docker):
+    docker("restart", "etcd-h3")
+    entries = lines(command("logs", "--json", "--since", "1m", "--level", "warning", "--node", "etcd-h1"))
+    assert {each["node"] for each in entries} == {"etcd-h1"}
+    assert not [each for each in entries if '"ts"' in each["message"]]
+    assert {"db1", "etcd-h1", "haop"} <= {each["node"] for each in lines(command("logs", "--json"))}
+
+
+def test_a_watcher_defragments_etcd(shop, docker):
+    revision = bloat_etcd(shop)
+    ask_etcd(shop, "kv/compaction", revision=revision, physical=True)  # as etcd does every hour
+
+    def is_freed():
+        ask_etcd(shop, "kv/put", key=b64encode(b"/garbage").decode())  # pages become free with later commits
+        asked = (etcd.ask([each], shop.project.tls, "maintenance/status", {}) for each in shop.engine.voters())
+        return all(int(each["dbSizeInUse"]) < 4 * MB for each in asked)
+
+    wait_until(is_freed, deadline=30, pause=0.2, waiting_for="the compaction on every member")
+    docker("restart", "watch-h2")  # it looks at its start, and then every ten minutes
+    wait_until(lambda: max(etcd_sizes(shop)) < 4 * MB, deadline=60, pause=0.5, waiting_for="etcd's files to shrink")
+
+
+def test_the_alarm_of_etcd_is_named_and_doctor_clears_it(shop, command):
+    bloat_etcd(shop)
+    member = ask_etcd(shop, "maintenance/status")["header"]["member_id"]
+    ask_etcd(shop, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    with pytest.raises(ConnectionFailed, match="space exceeded"):
+        ask_etcd(shop, "lease/grant", TTL=5)
+    findings = found(shop)
+    assert findings["etcd-full"].hint == "haop doctor --fix"
+    assert "etcd-silent" not in findings
+    for name in ("up", "switchover"):
+        refused = command(name, "--yes")
+        assert (refused.code, "NOSPACE" in refused.err) == (2, True), refused.err
+
+    assert "disarm its alarm" in command("doctor", "--fix").err
+    assert "etcd-full" not in found(shop)
+    assert max(etcd_sizes(shop)) < 4 * MB
+    ask_etcd(shop, "lease/grant", TTL=5)
+
+
+def test_a_pause_of_another_operator_is_an_event_and_a_finding_without_a_primary(shop, command, haop, docker, folder):
+    other = folder / "other"
+    other.mkdir()
+    shutil.copy(shop.project.root / "haop.toml", other)
+    assert haop("-C", str(other), "join").code == 0
+    assert haop("-C", str(other), "guard", "pause").code == 0
+    primary = support.primary_of(shop)
+    try:
+        for root in (shop.project.root, other):
+            actions = [each["action"] for each in lines(haop("-C", str(root), "events", "--json"))]
+            assert (actions.count("guard pause"), actions.count("init")) == (1, 1)
+        wait_until(lambda: shop.engine.ask(primary, "/patroni").body.get("pause"), deadline=30, waiting_for="the pause")
+        docker("pause", primary)
+        assert {"no-primary", "guard-paused"} <= found(shop).keys()
+    finally:
+        shop.runtime.resume(primary)
+        assert command("guard", "resume").code == 0
+
+
+def test_a_switchover_waits_for_a_standby_that_is_starting(shop, command, docker):
+    name = support.standby_of(shop)
+    docker("restart", name)
+    done = command("switchover", "--to", name, "--yes")
+    assert done.code == 0, done.out + done.err
+    assert support.primary_of(shop) == name
+    assert [each["node"] for each in lines(command("events", "--json")) if each["action"] == "switchover"][-1] == name
+
+
+def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
+    if support.primary_of(shop) != "db1":
+        assert command("switchover", "--to", "db1", "--yes").code == 0
+    kind, size = docker("exec", "db1", "df", "--output=fstype,size", "-BM", DATA).split()[-2:]
+    assert (kind, size) == ("tmpfs", f"{DISK_MB}M"), "only a file system of this test is filled"
+    docker("exec", "db1", "sh", "-c", f'head -c {DISK_MB}M /dev/zero >"$PGDATA.filler" || true')
+    try:
+        with support.connect(shop, "db1", shop.accounts.admin) as link, pytest.raises(psycopg.errors.DiskFull):
+            link.execute("CREATE TABLE public.no_room AS SELECT 1")
+        done = command("status")
+        assert done.code == 3
+        assert "the disk of db1 is full" in done.out
+    finally:
+        docker("exec", "db1", "rm", f"{DATA}.filler")
+    assert "disk-full" not in found(shop)
+
+
+def test_without_standbys_writes_wait_with_sync_strict_and_else_go_on_with_a_finding(shop, command):
+    primary = support.primary_of(shop)
+
+    def has_lost_both():
+        return support.sql(shop, primary, "SHOW synchronous_standby_names") == [("ANY 1 (*)",)]
+
+    def waiting_write(pool, table):
+        write = pool.submit(support.sql, shop, primary, f"CREATE TABLE {table} AS SELECT 1")
+        waits = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        wait_until(lambda: support.sql(shop, primary, waits), deadline=30, waiting_for="the commit to wait")
+        return write
+
+    with edited(shop, "# sync_strict", "sync_strict") as strict, ThreadPoolExecutor() as pool:
+        shared_settings.converge(strict.engine, primary)
+        for node in shop.engine.observe().standbys:
+            shop.runtime.kill(node.name)
+        wait_until(has_lost_both, deadline=30, waiting_for="Patroni to notice")
+        write = waiting_write(pool, "one_copy")
+        assert "commits are blocked" in found(strict)["sync-unsatisfied"].message
+
+        shared_settings.converge(shop.engine, primary)
+        write.result()
+        assert "on the primary only" in found(shop)["sync-unsatisfied"].message
+
+        shared_settings.converge(strict.engine, primary)
+        write = waiting_write(pool, "two_copies")
+        done = command("up", "--yes")
+        assert done.code == 0, done.out + done.err
+        write.result()
+    shared_settings.converge(shop.engine, primary)
+
+
+def test_a_stalled_watcher_leaves_the_key_of_a_living_primary_and_a_failover_is_an_event(shop, command, docker, lab):
+    old = support.primary_of(shop)
+    watcher, silent = f"watch-{shop.project.spec.host_of(old)}", ("etcd-h1", "etcd-h2")
+    machine = lab[1][int(old.removeprefix("db")) - 1]
+
+    def deletions():
+        return sum(
+            "its key is deleted" in each["message"] for each in lines(command("logs", "--json", "--node", watcher))
+        )
+
+    def links_to_etcd():
+        process = shop.runtime.containers(watcher).inspect(watcher)["State"]["Pid"]
+        links = run((*machine.inside, "ss", "-Htnp", "dport", "2379")).stdout.splitlines()
+        return {link.split()[3] for link in links if f"pid={process}," in link}
+
+    before, idle = deletions(), links_to_etcd()
+    for name in silent:
+        docker("pause", name)
+    docker("kill", old)
+    wait_until(lambda: links_to_etcd() - idle, deadline=30, waiting_for="the watcher to ask for the key")
+    docker("pause", watcher)
+    for name in silent:
+        docker("unpause", name)
+    docker("start", old)
+    assert await_primary(shop) == old
+    docker("unpause", watcher)
+    support.await_health(shop, deadline=90)
+
+    # The watcher handles one end after the other: when it has handled this one, it has handled the first.
+    docker("kill", old)
+    new = await_primary(shop)
+    assert deletions() == before + 1
+    docker("start", old)
+
+    def failovers():
+        events = lines(command("events", "--json"))
+        return [each["node"] for each in events if (each["actor"], each["action"]) == ("patroni", "failover")]
+
+    wait_until(lambda: failovers()[-1:] == [new], deadline=30, pause=0.5, waiting_for="the failover in the events")
+
+
+def test_a_standby_that_lacks_removed_wal_is_to_be_rebuilt(shop, command):
+    primary, name = support.primary_of(shop), support.standby_of(shop)
+    shop.runtime.stop(name)
+    for _ in range(8):
+        support.sql(shop, primary, "SELECT pg_logical_emit_message(true, 'test', ''); SELECT pg_switch_wal()")
+    support.sql(shop, primary, "CHECKPOINT")
+
+    def is_replaced():
+        slot = shop.engine.observe().slot(name)
+        return slot and slot.wal_status == "reserved"
+
+    wait_until(is_replaced, deadline=60, pause=0.5, waiting_for="Patroni to replace the lost slot")
+    done = command("up", "--yes")
+    assert (done.code, f"haop rebuild {name}" in done.err) == (1, True), done.out + done.err
+    assert f"haop rebuild {name}" in found(shop)["wal-removed"].hint
+    done = command("rebuild", name, "--yes")
+    assert done.code == 0, done.out + done.err

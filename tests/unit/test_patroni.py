@@ -1,0 +1,64 @@
+"""What haop concludes from Patroni's answers: the standby for a switchover, and which promotion was a failover."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.control.shared_events import promotions
+from haop.engines.choosing import choose
+from haop.engines.patroni.candidates import is_worth_waiting, ready
+from haop.project import Event
+from tests.observed import cluster, primary, standby, stopped
+
+WHOLE = cluster(primary("db1"), standby("db2"), standby("db3"))
+STARTING = cluster(primary("db1"), standby("db2", receiver=None), standby("db3"))
+STOPPED = cluster(primary("db1"), stopped("db2"), standby("db3"))
+PAUSED = cluster(primary("db1"), standby("db2", receiver=None, replay_awaits="RecoveryPause"), standby("db3"))
+
+
+@pytest.mark.parametrize(("status", "db2", "sync", "expected"), [
+    (WHOLE, {"role": "quorum_standby"}, True, {"db2"}),
+    (WHOLE, {"role": "replica"}, True, set()),
+    (WHOLE, {"role": "replica"}, False, {"db2"}),
+    (WHOLE, {"role": "replica", "tags": {"nofailover": True}}, False, set()),
+    (STARTING, {"role": "quorum_standby"}, True, set()),
+])  # fmt: skip
+def test_a_standby_is_ready_if_it_streams_and_patroni_would_promote_it(status, db2, sync, expected):
+    assert ready(status, [{"name": "db1", "role": "leader"}, {"name": "db2", **db2}], sync=sync) == expected
+
+
+@pytest.mark.parametrize(("status", "found", "to", "expected"), [
+    (WHOLE, {"db3"}, None, False),
+    (WHOLE, {"db3"}, "db2", True),
+    (WHOLE, set(), None, True),
+    (WHOLE, set(), "db1", False),
+    (STARTING, {"db3"}, None, True),
+    (STOPPED, {"db3"}, None, False),
+    (STOPPED, {"db3"}, "db2", False),
+    (PAUSED, {"db3"}, "db2", False),
+    (cluster(stopped("db1"), standby("db2", receiver=None)), set(), None, False),
+])  # fmt: skip
+def test_a_switchover_waits_only_for_what_is_about_to_happen(status, found, to, expected):
+    assert is_worth_waiting(status, found, to) is expected
+
+
+@pytest.mark.parametrize("name", ["db2", "db3"])
+def test_a_switchover_prefers_the_standby_that_is_ready(name):
+    assert choose(WHOLE, None, {name}).new == name
+
+
+def at(minute):
+    return datetime(2026, 1, 1, 0, minute, tzinfo=UTC)
+
+
+def test_a_promotion_is_a_failover_unless_a_command_asked_for_it_or_the_primary_stayed():
+    seen = enumerate(["db2", "db2", "db1", "db3"], 2)
+    history = [[1, 16, "no reason"], *([line, 16, "no reason", at(line).isoformat(), node] for line, node in seen)]
+    commands = [
+        Event(at=at(minute).replace(second=5), actor="ops", action=action, outcome="done", duration_seconds=10)
+        for minute, action in ((4, "switchover"), (5, "drill kill"))
+    ]
+    assert [(event.at, event.action, event.node) for event in promotions(history, commands)] == [
+        (at(2), "failover", "db2"), (at(3), "promotion", "db2"), (at(4), "promotion", "db1"),
+        (at(5), "failover", "db3"),
+    ]  # fmt: skip
