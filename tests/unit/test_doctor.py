@@ -381,7 +381,7 @@ def test_every_check_of_the_registry_is_provoked_and_says_why() -> None:
 
 def test_every_finding_of_status_has_its_check() -> None:
     status = ("operations/status.py", "operations/access.py", "backup/findings.py", "endpoint/findings.py")
-    status += ("operations/full_disk.py",)
+    status += ("operations/full_disk.py", "engines/patroni/differences.py")
     raised = finding_codes(
         "engines/patroni/troubles.py", "model/health.py", "model/outside.py", "model/containers_health.py", *status
     )

@@ -64,6 +64,8 @@ def patroni_settings(facts: Facts) -> Results:
         yield warning("failsafe_mode is off: without etcd there is no primary", hint=_UP)
     if facts.spec.durability is Durability.SYNC and not settings.get("synchronous_mode"):
         yield error("durability is sync, but synchronous_mode is off: a failover can lose commits", hint=_UP)
+    if facts.spec.sync_strict and not settings.get("synchronous_mode_strict"):
+        yield error("sync_strict is on, but synchronous_mode_strict is off: commits may have one copy", hint=_UP)
 
 
 @_check(
