@@ -42,6 +42,8 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
     beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
     archive = spec.sidecars.get(Archive.name)
+    # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
+    strict = "ANY 1 (*)" if spec.places else quorum(node.name for node in spec.nodes)
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
@@ -55,7 +57,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "ambiguous_keep": isinstance(archive, Archive) and archive.ambiguous_keep,
         "container": spec.in_containers,
         "patroni": bool(spec.places),
-        "strict": quorum(node.name for node in spec.nodes) if spec.sync_strict and not spec.places else "",
+        "strict": strict if spec.sync_strict else "",
         "linux": spec.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,

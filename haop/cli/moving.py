@@ -86,6 +86,9 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
     if (places := new.project.spec.places) and places.allow == ():
         ERR.print(f"in {new.project.root} {ADMITS}", style="yellow", soft_wrap=True)
+    elif places and places.allow:
+        admits = f"{new.project.root} admits clients only from its hosts and {', '.join(places.allow)}"
+        ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
     other = new if held is old else old
     try:
         with lock.held(other.project, "move"), other.engine.alone("move"):

@@ -7,9 +7,11 @@ from typing import Any
 from haop.errors import HaopError
 from haop.hosts import reach
 from haop.model import firewall
+from haop.model.admission import HOST
 from haop.model.diagnosis import Gap
 from haop.model.endpoint import Endpoint
 from haop.model.examined import OutlookSeen, VoterSeen
+from haop.model.hosts import is_address
 from haop.model.placing import ports_on
 from haop.model.service import State
 from haop.operations import disks
@@ -58,16 +60,18 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
 
 
 def firewall_rules(cluster: Cluster | Gap) -> tuple[firewall.Rules, ...]:
-    """What the hosts need; nothing if none of them answers: rules without the operators would lock them out."""
+    """What the hosts need; nothing while the address of one, or those of the operators, are unknown."""
     if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
         return ()
     spec = cluster.project.spec
     assert spec.places
     try:
         ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.places.hosts}
-        return firewall.rules(spec, cluster.runtime.admitted(), ssh)
+        admitted = cluster.runtime.admitted()
     except HaopError:
         return ()
+    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.places.hosts)
+    return firewall.rules(spec, admitted, ssh) if known else ()
 
 
 def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:

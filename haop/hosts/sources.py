@@ -47,7 +47,8 @@ def routed(addresses: Iterable[str]) -> set[str]:
 def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
     """The addresses of this machine as the host sees them, and those from which the host connects to its peers.
 
-    Only its sshd knows what NAT makes of this machine's address. If it does not tell, the routes here decide.
+    Only its sshd knows what NAT makes of this machine's address. If ssh takes another way, the routes here decide;
+    if it fails, there is none.
     """
     own = resolved(host.address)
     if not host.docker.startswith("ssh:"):
@@ -59,7 +60,8 @@ def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
         family = ("-6" if ":" in host.address else "-4",) if direct else ()
         argv = ("ssh", *_OPTIONS, *family, "--", target, shlex.join(("sh", "-c", _ASK, "sh", *peers)))
         printed = run(argv, environment=kept, timeout=_SECONDS).stdout
-    return (direct and after("client", printed)) or routed(own), own | after("src", printed)
+    operator = set() if direct and not printed else (direct and after("client", printed)) or routed(own)
+    return operator, own | after("src", printed)
 
 
 def is_direct(settings: str, addresses: set[str]) -> bool:

@@ -5,7 +5,7 @@ They are those of its operators, and those from which its hosts connect. Each no
 
 import ipaddress
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 from typing import TypeAlias
 
@@ -36,12 +36,12 @@ def named(places: HostsSpec) -> tuple[str, ...]:
     return tuple(dict.fromkeys(("samehost", *(str(ipaddress.ip_network(each)) for each in (*hosts, *places.allow)))))
 
 
-def merged(lists: Iterable[Admitted], seen: Mapping[str, Iterable[str]], places: HostsSpec, mark: str) -> Admitted:
+def merged(lists: Iterable[Admitted], seen: Mapping[str, Collection[str]], places: HostsSpec, mark: str) -> Admitted:
     """The newest entry of each operator, and of each host that `haop.toml` names.
 
     Args:
         lists: those of the nodes.
-        seen: the addresses or networks that were just observed, by key; they replace what the lists have.
+        seen: the addresses or networks that were just observed, by key. An operator's replace the earlier ones.
         places: the hosts.
         mark: of the superuser's password.
     """
@@ -49,7 +49,10 @@ def merged(lists: Iterable[Admitted], seen: Mapping[str, Iterable[str]], places:
     found = sorted((item for each in lists for item in each.items()), key=lambda item: item[1].version)
     newest = dict(found)
     for key, addresses in seen.items():
-        networks, old = tuple(sorted({str(ipaddress.ip_network(each)) for each in addresses})), newest.get(key)
+        old = newest.get(key)
+        # A host keeps its addresses, and so does an operator whose address is unknown: ssh may have failed once.
+        kept = old.networks if old and (key.startswith(HOST) or not addresses) else ()
+        networks = tuple(sorted({*kept, *(str(ipaddress.ip_network(each)) for each in addresses)}))
         if not old or (old.networks, old.mark) != (networks, mark):
             newest[key] = Entry(networks, mark, old.version + 1 if old else 1)
     return {key: entry for key, entry in sorted(newest.items()) if key in hosts or not key.startswith(HOST)}

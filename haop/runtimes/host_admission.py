@@ -59,7 +59,9 @@ def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence
             lines = admission.lines(admitted, places)
             if lines != admission.lines(before, places) or not all(line.encode() in settings for line in lines):
                 stack.amend(node, PATRONI, lambda text: admission.applied(text, admitted, places))
-                _reload(project, stack, node, lines)
+                # Only for new lines: `haop up` reloads later, once the servers have the passwords of these files.
+                if not {*lines} <= {*admission.lines(before, places)}:
+                    _reload(project, stack, node, lines)
 
     on_each(stacks, write)
 

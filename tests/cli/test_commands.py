@@ -38,7 +38,7 @@ HAOP = (sys.executable, "-m", "haop")
 ESCAPE = "\x1b"
 SPEC_KEYS = {
     "endpoint": {"port", "replica_port", "listen", "allow", "enabled"},
-    "cluster": {"name", "postgres", "runtime", "engine", "durability", "environment"},
+    "cluster": {"name", "postgres", "runtime", "engine", "durability", "sync_strict", "environment"},
     "database": {"name", "owner", "require_tls"},
     "nodes": {"name", "port"},
     "guard": {"enabled", "stopped_after", "salvage", "rebuild", "metrics"},
@@ -165,6 +165,7 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
 ) -> None:
     made(haop, f"every-{runtime}-{left_out}", runtime=runtime)
     text = uncommented((folder / f"every-{runtime}-{left_out}" / "haop.toml").read_text())
+    text = text.replace('durability = "async"', 'durability = "sync"')  # for sync_strict
     wanted = {**SPEC_KEYS, **RUNTIME_KEYS[runtime]}
     told = tomllib.loads(text)
     assert {name: set(told[name][0] if name == "nodes" else told[name]) for name in wanted} == wanted

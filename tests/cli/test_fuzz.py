@@ -88,7 +88,9 @@ def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> 
         assert done.exit_code == 0, done.output
         toml = re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", (root / "haop.toml").read_text(), flags=re.MULTILINE)
         # [web] has an image or a build, [monitoring] excludes [notify]; user and programs are those of this machine.
-        toml = re.sub(r"^((build|user|bindir|init_scripts) = |\[notify\]).*\n", "", toml, flags=re.MULTILINE)
+        toml = re.sub(
+            r"^((build|user|bindir|init_scripts|sync_strict) = |\[notify\]).*\n", "", toml, flags=re.MULTILINE
+        )
         ClusterSpec.from_toml(tomllib.loads(toml), KINDS)
         found[runtime] = Project(root, toml, (root / ".env").read_text())
     for runtime_class in (LocalRuntime, ComposeRuntime):

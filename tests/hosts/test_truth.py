@@ -264,7 +264,17 @@ def test_without_standbys_writes_wait_with_sync_strict_and_else_go_on_with_a_fin
         done = command("up", "--yes")
         assert done.code == 0, done.out + done.err
         write.result()
-    shared_settings.converge(shop.engine, primary)
+
+        for node in shop.engine.observe().standbys:
+            shop.runtime.kill(node.name)
+        wait_until(has_lost_both, deadline=30, waiting_for="Patroni to notice")
+        shop.runtime.stop(primary)
+        shop.runtime.start(strict.services()[primary])
+        wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="the primary to start again")
+        write = waiting_write(pool, "after_a_restart")
+        assert command("up", "--yes").code == 0
+        write.result()
+    assert command("up", "--yes").code == 0
 
 
 def test_a_stalled_watcher_leaves_the_key_of_a_living_primary_and_a_failover_is_an_event(shop, command, docker, lab):

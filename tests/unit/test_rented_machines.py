@@ -57,6 +57,11 @@ def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
     assert admission.current(admission.merged(lists, seen, spec().places, "now"), "now") == expected
 
 
+def test_one_failed_ssh_call_takes_no_address_away():
+    before = {"host 10.0.0.1": Entry(("10.0.0.1/32", "10.0.0.101/32"), "now"), "ana": Entry(("10.1.0.1/32",), "now")}
+    assert admission.merged([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().places, "now") == before
+
+
 def test_a_former_address_leaves_the_settings():
     places, settings = spec("[patroni]\nallow = []").places, json.dumps({"postgresql": {"pg_hba": ["local"]}})
     settings = admission.applied(admission.applied(settings, {"ana": ANA}, places), {"ana": BOB}, places)

@@ -127,7 +127,7 @@ class Election:
                     deadline=LEADER_SECONDS,
                     pause=0.1,
                     waiting_for=f"{name} to create the database",
-                    hint="haop logs",
+                    hint="haop logs; if init scripts are still running, haop up waits again",
                 )
         finally:
             nodes.hosts.write_files(self._services[name])
