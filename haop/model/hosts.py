@@ -18,6 +18,7 @@ _ENGINE = re.compile(
 )
 _VERSION = re.compile(r"3\.\d{1,3}\.\d{1,3}")
 _WATCHDOG = re.compile(r"/dev/(?:[\w-]+/)*watchdog\d*")  # Patroni writes to it: no other device
+_WITNESS = "add a small third one as a witness, which needs no node"
 VOTER = "etcd-"  # with the name of its host: a member of etcd
 WATCHER = "watch-"  # the same: tells etcd that a leader's container has ended
 PROXY = "proxy-"  # the same: leads to the primary
@@ -217,6 +218,6 @@ def _voters(wanted: Sequence[str], hosts: Sequence[str]) -> tuple[str, ...]:
         raise SpecError(
             "hosts" if len(hosts) == 2 else "etcd.hosts",
             f"{len(voters) if wanted else 2} hosts cannot vote: without one of them there is no majority, and so no "
-            "primary; add a small third one as a witness, which needs no node",
+            f"primary; {'name an odd number of different hosts' if len(hosts) > 2 else _WITNESS}",
         )
     return voters

@@ -139,6 +139,13 @@ class ClusterSpec:
         return tuple(f"{VOTER}{name}" for name in names)
 
     @property
+    def watched_hosts(self) -> tuple[str, ...]:
+        """The hosts with a watcher: those of the nodes, and of the services that it measures for `[monitoring]`."""
+        measured = sorted({"monitoring", "backup"} & self.sidecars.keys()) if "monitoring" in self.sidecars else []
+        watched = (*(node.name for node in self.nodes), *measured) if self.places and self.places.watch else ()
+        return tuple(dict.fromkeys(map(self.host_of, watched)))
+
+    @property
     def zero_loss(self) -> bool:
         """Whether commits wait for the archive."""
         return any(sidecar.zero_loss for sidecar in self.sidecars.values())

@@ -56,6 +56,8 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
     findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
     findings += (*access.findings(cluster, status), *endpoint_findings.findings(cluster, status))
     findings += (*backup_findings.findings(cluster, status), *full_disk.findings(cluster, status))
+    if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
+        findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), addons)
 

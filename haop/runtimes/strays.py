@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from haop.errors import HostSilent
-from haop.model.hosts import HostSpec
+from haop.model.hosts import WATCHER, HostSpec
 from haop.project import Project
 from haop.runtimes import deployment, host_faults
 from haop.runtimes.host_stack import HostStack, on_each
@@ -101,6 +101,7 @@ class Strays:
         assert spec.places
         hosts = {*self._stacks, *(host.name for host in deployment.read(self._project).hosts)}
         beside = {name: wanted for host in hosts for name, wanted in spec.places.on(host).items()}
+        beside |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
         wanted = {*(node.name for node in spec.nodes), *spec.sidecars, *(name for name in beside if beside[name])}
         here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}
         present = {name.removesuffix("-files") for name in orphans.find(stack.containers, spec.name)}

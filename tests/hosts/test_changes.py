@@ -40,13 +40,25 @@ def test_a_fourth_host_comes_and_the_one_with_the_primary_goes(site):
     removed = site.hosts.pop(site.nodes.pop(primary))
     site.edit()
     found = site.findings()
-    assert {"member-not-in-haop-toml", "etcd-members-differ", "no-primary"} <= found.keys()
-    assert "is the leader" in found["member-not-in-haop-toml"]["message"]
+    assert found.keys() == {"primary-not-in-haop-toml", "etcd-members-differ"}
+    assert "is the primary" in site.refused("failover", "--accept-loss", "--yes")
     assert "switch over" in site.refused("up")
     assert f"{primary} is not in haop.toml, but still exists" in site.ok("up", "--yes")
     assert (site.containers(removed), timeline(site)) == (set(), before + 1)
     site.ok("up", "--yes", "--prune")
     assert not list((removed.folder / "docker" / "volumes").glob(f"{site.name}_*"))
+
+
+def test_a_host_that_loses_its_node_keeps_only_its_member_of_etcd(site):
+    node = next(node for node in site.nodes if node != site.primary)
+    host = site.nodes.pop(node)
+    site.edit()
+    assert "member-not-in-haop-toml" in site.findings()
+    site.ok("up", "--yes", "--prune")
+    assert site.containers(site.hosts[host]) == {f"etcd-{host}"}
+    site.nodes[node] = host
+    site.edit()
+    site.ok("up")
 
 
 def test_a_lost_host_is_replaced_by_one_at_another_address(site):

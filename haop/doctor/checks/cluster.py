@@ -176,6 +176,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
     _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),
+    _check("primary-not-in-haop-toml", "the primary is a node of haop.toml", _HIDDEN, runtime="hosts"),
     _check("etcd-members-differ", "etcd has the members of haop.toml", _VOTES, runtime="hosts"),
     _check("env-outdated", ".env is the cluster's", "With former passwords haop cannot log in.", runtime="hosts"),
     _check("images-differ", "all nodes run the same image", _LIBRARY, runtime="compose"),

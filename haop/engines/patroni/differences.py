@@ -8,6 +8,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostSilent
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
+from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Unreachable
 from haop.patroni import etcd, etcd_members
 from haop.runtimes import shared_files
@@ -34,13 +35,7 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     with suppress(ConnectionFailed):
         keys = stored.Stored(etcd.below([place], nodes.project.tls, nodes.key()))
         for name, address in keys.misplaced(nodes.spec).items():
-            role = "is the leader" if name == keys.leader else "can be promoted"
-            yield Finding(
-                code="member-not-in-haop-toml",
-                severity=Severity.ERROR,
-                message=f"{name} at {address} is not in haop.toml, but is a member of Patroni and {role}",
-                hint=f"haop up; if haop cannot reach that machine, there: docker stop {nodes.spec.name}-{name}-1",
-            )
+            yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
         found = {member.url: member for member in etcd_members.listed([place], nodes.project.tls)}
         wanted = voting.urls(nodes)
         more = [
@@ -56,3 +51,19 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
                 message=f"the members of etcd are not those of haop.toml: it {' and '.join((*more, *fewer))}",
                 hint="haop up",
             )
+
+
+def _misplaced(spec: ClusterSpec, name: str, address: str, *, is_leader: bool) -> Finding:
+    assert spec.places
+    places = {node.name: f"{spec.places.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
+    differs = f"haop.toml has it at {places[name]}" if name in places else "haop.toml does not have it"
+    hint = "if haop.toml is right: haop up; else correct it"
+    if is_leader:
+        message = f"the primary is {name} at {address}, but {differs}"
+        return Finding(code="primary-not-in-haop-toml", severity=Severity.ERROR, message=message, hint=hint)
+    return Finding(
+        code="member-not-in-haop-toml",
+        severity=Severity.ERROR,
+        message=f"Patroni can promote {name} at {address}, but {differs}",
+        hint=f"{hint}. If haop cannot reach that machine, there: docker stop {spec.name}-{name}-1",
+    )

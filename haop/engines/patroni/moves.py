@@ -1,16 +1,17 @@
 """Changes of roles that an operator asks Patroni for. Each waits for what it observes, not for Patroni's word."""
 
+from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
 
 from haop.control.audit import audited
 from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
-from haop.engines.patroni import candidates, surviving
+from haop.engines.patroni import candidates, stored, surviving
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
 from haop.engines.patroni.first_node import most_advanced
 from haop.engines.patroni.survey import survey
-from haop.errors import NoPrimary, Refused
+from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.progress import Progress
@@ -69,6 +70,11 @@ class Failover:
         if status.primaries:
             hint = "to move the primary: haop switchover"
             raise Refused(f"{status.primaries[0].name} is primary and accepts writes", hint=hint)
+        with suppress(ConnectionFailed):
+            keys = stored.read(self._nodes)
+            if address := keys.misplaced(self._nodes.spec).get(keys.leader or ""):
+                hint = "if haop.toml is right: haop up; else correct it"
+                raise Refused(f"{keys.leader} at {address} is the primary; haop.toml does not have it there", hint=hint)
         lost = surviving.lost_hosts(self._nodes)
         if lost and not self._accept_loss:
             raise Refused(

@@ -45,7 +45,9 @@ class Rearrangement:
         """
         self._learn()
         self._require_new_hosts()
-        lines = [f"remove {name} from etcd: haop.toml removes its host, or moves it" for name in self._leaving()]
+        lines = [f"remove {name} from etcd: haop.toml no longer has it at that address" for name in self._leaving()]
+        if lines and len(self._nodes.spec.voters) == 1:
+            lines.append("etcd then has one member: without its host there is no failover")
         if switch := self._switch:
             lines.insert(0, f"switch over {switch}: haop.toml removes {switch.old}, or moves it")
         if (switch or self._moved_nodes) and shared_settings.is_paused(self._nodes):
@@ -123,7 +125,9 @@ class Rearrangement:
             except ConnectionRefusedError:
                 continue  # a machine is there
             except OSError as error:
-                problem = f"port {nodes.spec.places.etcd_port} of {host.address} cannot be reached: {error}"
+                problem = (
+                    f"port {nodes.spec.places.etcd_port} of {host.address} cannot be reached: {error.strerror or error}"
+                )
                 raise Refused(problem, hint=f"{hint}; or open that port in its firewall") from None
 
     def _leaving(self) -> Sequence[str]:

@@ -49,10 +49,7 @@ def services(
     """
     assert spec.places
     voters = {f"{VOTER}{name}": _voter(spec, spec.places.host(name), tls) for name in spec.places.voters}
-    measured = {Monitoring.name, Archive.name} if Monitoring.name in spec.sidecars else set()
-    watched = [*(node.name for node in spec.nodes), *(measured & spec.sidecars.keys())]
-    on = dict.fromkeys(map(spec.host_of, watched)) if spec.places.watch else ()
-    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), secrets, tls) for name in on}
+    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), secrets, tls) for name in spec.watched_hosts}
     proxied = spec.places.hosts if spec.endpoint else ()
     return {
         **voters,
