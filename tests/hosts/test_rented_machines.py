@@ -27,7 +27,7 @@ from tests.hosts.lab import Host, hosts
 from tests.hosts.support import Writer
 
 # docker-py leaves a socket to the garbage collector when a host refuses the connection.
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"), pytest.mark.matrix_only]
 
 # Never a real one, which would reset this machine: /dev/null by another name, in each host's own mounts.
 WATCHDOG = "/dev/shm/watchdog"  # noqa: S108 - see above

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -20,6 +21,7 @@ from haop.model.service import State
 from haop.operations import failover, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.patroni import etcd
 from haop.process import run
 from haop.project import load
 from haop.waiting import wait_until
@@ -149,6 +151,24 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
         assert {"member-not-in-haop-toml", "etcd-members-differ"} <= site.findings().keys()
         site.ok("up", "--yes")
         assert (site.primary, clients.lost()) == (primary, set())
+
+
+@pytest.mark.core("three-hosts")
+def test_a_full_etcd_is_named_and_doctor_clears_it(site):
+    cluster = site.cluster
+    ask = partial(etcd.ask, cluster.engine.voters(), cluster.project.tls)
+    member = ask("maintenance/status", {})["header"]["member_id"]
+    ask("maintenance/alarm", {"action": "ACTIVATE", "memberID": member, "alarm": "NOSPACE"})
+    assert site.findings()["etcd-full"]["hint"] == "haop doctor --fix"
+    site.haop("doctor", "--fix")
+    site.await_health()
+
+
+@pytest.mark.core("three-hosts")
+def test_a_new_cluster_admits_only_its_hosts_and_its_operator(site):
+    rules = site.sql("SELECT DISTINCT address FROM pg_hba_file_rules WHERE address LIKE '10.%' OR address = 'all'")
+    operator = f"{site.machines[0].address.rpartition('.')[0]}.254"
+    assert {address for (address,) in rules} == {operator, *(machine.address for machine in site.machines)}
 
 
 def test_a_member_of_etcd_that_has_lost_its_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
