@@ -80,7 +80,8 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert healthy_primary(project, "status", old_guard=runtime != "hosts") == report["new_primary"]
         (ledger,) = TODAY.json(project, "check", "--contents")["tables"]
         assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
-        assert as_much_of(events(TODAY, project)[: len(trail)], trail) == trail
+        own = [event for event in events(TODAY, project) if event["actor"] != "patroni"]
+        assert as_much_of(own[: len(trail)], trail) == trail
         assert as_much_of(TODAY.json(project, "drill", "history"), history) == history
         assert as_much_of(TODAY.json(project, "drill", "show", report["id"]), report) == report
         assert report["id"] in TODAY.run(project, "drill", "history").out
