@@ -107,7 +107,7 @@ class Rearrangement:
         }
         if not able:
             problem = f"haop.toml removes or moves the primary {leader}, and no node that stays is ready to replace it"
-            raise Refused(problem, hint=f"wait until haop status shows one; {_FEWER}")
+            raise Refused(problem, hint=f"if {leader} has just failed, repeat this in 30 s; otherwise {_FEWER}")
         return Switch(leader, max(able, key=lambda name: able[name]))
 
     def _require_new_hosts(self) -> None:
