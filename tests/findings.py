@@ -20,7 +20,7 @@ def assert_outcome(done, cluster, codes):
     found = problems(cluster)
     assert done.code == (3 if codes else 0), done.out + done.err
     assert {finding.code for finding in found} == codes, found
-    assert len(re.findall(r"^(?:warning|error): ", done.out, re.MULTILINE)) == len(found), done.out
+    assert len(re.findall(r"^(?:warning|error): ", done.out, re.MULTILINE)) == len(found), done.out + done.err
 
 
 def backup_disk(cluster, data=None):

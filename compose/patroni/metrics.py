@@ -93,7 +93,7 @@ class Measuring:
             self.archive, "sh", "/etc/haop/backup.sh", "health", user="postgres"
         ).splitlines():
             match line.split():
-                case ["current", at]:
+                case ["current", at, *_]:
                     yield "haop_archive_timestamp_seconds", {}, float(at)
                 case ["free", kibibytes, _]:
                     yield "haop_archive_free_bytes", {}, int(kibibytes) * 1024

@@ -40,7 +40,7 @@ def test_a_fourth_host_comes_and_the_one_with_the_primary_goes(site):
     removed = site.hosts.pop(site.nodes.pop(primary))
     site.edit()
     found = site.findings()
-    assert found.keys() == {"primary-not-in-haop-toml", "etcd-members-differ"}
+    assert found.keys() == {"primary-not-in-haop-toml", "etcd-members-differ", "etcd-silent"}
     assert "is the primary" in site.refused("failover", "--accept-loss", "--yes")
     assert "switch over" in site.refused("up")
     assert f"{primary} is not in haop.toml, but still exists" in site.ok("up", "--yes")

@@ -3,9 +3,11 @@
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 
+from haop.errors import DeadlineExceeded
 from haop.monitoring import prometheus
 from haop.monitoring.dashboard import LINES
 from haop.operations.cluster import Cluster
@@ -50,7 +52,9 @@ def test_every_expression_has_a_series(shop: Cluster) -> None:
     def missing() -> set[str]:
         return {expression for expression in wanted if not prometheus.ask(shop, expression)}
 
-    wait_until(lambda: not missing(), deadline=90, pause=5, waiting_for="a series for each expression")
+    with suppress(DeadlineExceeded):
+        wait_until(lambda: not missing(), deadline=90, pause=5, waiting_for="a series for each expression")
+    assert missing() == set()
 
 
 def test_a_frozen_standby_is_told_and_the_end_of_it(haop: Haop, shop: Cluster, receiver: Receiver) -> None:

@@ -4,6 +4,7 @@ Patroni promotes nobody who is behind what etcd remembers, so etcd has to forget
 down in etcd first: whoever starts the cluster next completes it before a node starts.
 """
 
+import shlex
 from pathlib import PurePosixPath
 
 from haop.clock import SYSTEM_CLOCK
@@ -59,6 +60,7 @@ def complete(nodes: PatroniNodes) -> None:
         script = f'if [ -d "$PGDATA" ]; then {leave}; fi'
         if name == plan["node"]:
             script = f'if [ -d "$PGDATA.{RESTORED}" ]; then {script}; mv "$PGDATA.{RESTORED}" "$PGDATA"; fi'
+            script += f"; {_record_settings(nodes)}"
         run_beside(nodes, name, f"{script}; {_DELETE}")
     # No node makes a new cluster, and who has these data becomes the primary.
     etcd.put(members, tls, nodes.key("initialize"), plan["system"])
@@ -67,3 +69,13 @@ def complete(nodes: PatroniNodes) -> None:
     etcd.write(members, tls, nodes.key(electing.GIVEN_UP), dict.fromkeys(electing.removed_nodes(nodes)))
     for name in (*_REMEMBERED, "restoring"):
         etcd.delete(members, tls, nodes.key(name))
+
+
+def _record_settings(nodes: PatroniNodes) -> str:
+    """A command that writes the cluster's limits into the control file, which has those of the recovery.
+
+    Patroni starts every server with at least the limits of its control file, and would have to restart them all.
+    """
+    settings = {"config_file": "/dev/null", **dynamic(nodes.spec)["postgresql"]["parameters"]}
+    options = shlex.join(f"--{name}={value}" for name, value in settings.items())
+    return f'postgres --single -D "$PGDATA" {options} template1 </dev/null >/dev/null 2>&1 || true'

@@ -2,7 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import Any
 
+from haop.clock import SYSTEM_CLOCK
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, Refused
 from haop.model.endpoint import Endpoint
@@ -14,6 +16,7 @@ from haop.patroni.maintenance import Condition
 from haop.patroni.rest import SECONDS
 
 _SILENT_SECONDS = 0.5
+_REOPEN_SECONDS = 1.0
 _FULL = Finding(
     code="etcd-full", severity=Severity.ERROR,
     message="etcd refuses writes (alarm NOSPACE): no automatic failover", hint="haop doctor --fix",
@@ -77,9 +80,20 @@ def _etcd(silent: list[str], count: int) -> Finding:
     )  # fmt: skip
 
 
+def _cluster(nodes: PatroniNodes, name: str) -> Any:
+    """Ask twice: Patroni closes its port for a moment when `haop up` has given it another certificate."""
+    try:
+        return nodes.ask(name, "/cluster").body
+    except ConnectionFailed as error:
+        if isinstance(error.__cause__, TimeoutError):
+            raise
+    SYSTEM_CLOCK.sleep(_REOPEN_SECONDS)
+    return nodes.ask(name, "/cluster").body
+
+
 def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterator[Finding]:
     try:
-        cluster = nodes.ask(primary, "/cluster").body
+        cluster = _cluster(nodes, primary)
         lacks_candidate = nodes.lacks_candidate(status)
     except ConnectionFailed as error:
         yield Finding(
