@@ -148,7 +148,7 @@ class HostStack:
         return running
 
     def admitted(self, node: str) -> admission.Admitted:
-        """Whom a node admits beside the addresses of `haop.toml`. It has a container."""
+        """The addresses that a node admits beside those of `haop.toml`. It has a container."""
         return admission.parsed(self.containers.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:

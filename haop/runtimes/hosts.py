@@ -145,7 +145,7 @@ class HostsRuntime(BreakableHosts):
         host_admission.converge(self._project, self._stacks, guests)
 
     def admitted(self) -> admission.Admitted:
-        """Whom the nodes admit, and this machine at its present address."""
+        """The addresses that the nodes admit, with the present one of this machine."""
         return host_admission.wanted(self._project, self._stacks)
 
     def write_files(self, service: Service) -> None:

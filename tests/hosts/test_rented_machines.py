@@ -1,4 +1,4 @@
-"""What three rented machines need: who may connect, their firewalls, init scripts, a watchdog.
+"""What three rented machines need: pg_hba.conf, firewalls, init scripts, a watchdog.
 
 The tests share one cluster. Its fourth machine is no host of it: there run an application and a second operator.
 """

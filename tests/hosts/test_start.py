@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from haop.engines.base import ignored
+from haop.engines.patroni.survey import survey
 from haop.operations import failover
 from haop.waiting import wait_until
 from tests import support
@@ -97,10 +98,10 @@ def test_a_paused_cluster_shuts_down_cleanly_and_up_says_that_it_is_paused(site)
     wait_until(lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="it")
     site.ok("down")
     assert "Patroni is paused" in site.refused("up")
+    assert survey(site.cluster.engine).found[primary].complete, "its last record is a shutdown checkpoint"
     site.ok("guard", "resume")
     site.ok("up")
     assert site.primary == primary
-    assert not [line for line in site.cluster.runtime.logs([primary]) if "crash recovery" in line.message]
 
 
 def test_the_last_host_starts_alone_once_an_operator_gives_up_the_others(site):

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import PurePosixPath
 
+import pytest
+
 from haop.control import guard_hold
 from haop.control.audit import record
 from haop.drills import provocations
@@ -45,6 +47,7 @@ every = "1d"
 """
 
 
+@pytest.mark.matrix_only
 def test_every_alert_reaches_a_webhook() -> None:
     require_compose()
     with Receiver(from_containers()).running() as receiver, support.folder() as folder, ExitStack() as until:

@@ -1,4 +1,4 @@
-"""Who may connect to a cluster over several hosts, and which images it accepts."""
+"""pg_hba.conf, firewall rules and base images of a cluster over several hosts."""
 
 import json
 import tomllib

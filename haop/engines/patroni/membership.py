@@ -71,7 +71,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
     silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
     blank = [name for name in wanted if name not in silent and not voting.has_data(nodes, name)]
     steps = changes(members, wanted, blank=blank, silent=silent, alive=())
-    if steps:  # who is alive changes only the order, and asking a dead member takes seconds
+    if steps:  # liveness changes only the order, and asking a dead member takes seconds
         alive = [member for member in members if etcd.votes(member.endpoint, tls)]
         steps = changes(members, wanted, blank=blank, silent=silent, alive=alive)
     for step in steps:

@@ -22,7 +22,7 @@ class Stored:
 
     @property
     def leader(self) -> str | None:
-        """Who has the leader's key."""
+        """The node that holds the leader key."""
         return self.keys.get("leader")
 
     @property
@@ -37,7 +37,7 @@ class Stored:
 
     @property
     def memory(self) -> Memory | None:
-        """Who was the primary last; None if no leader has run since etcd began."""
+        """The last primary and its synchronous standbys; None if no leader has run since etcd began."""
         if "status" not in self.keys:
             return None
         # An entry of the history has the timeline that ended and, as its fifth field, the node that was promoted.
