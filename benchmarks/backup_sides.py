@@ -131,10 +131,16 @@ class _Peer:
         run_as, endpoint = support.local(cluster).run_as, cluster.runtime.endpoint(support.primary_of(cluster))
         home.mkdir()
         os.chown(home, run_as.uid, run_as.gid)
-        (home / "conf").write_text(conf.format(
-            user=run_as.name, home=home, host=endpoint.host, port=endpoint.port, data=_data(cluster),
-            bindir=installation(MAJOR).bindir,
-        ))  # fmt: skip
+        (home / "conf").write_text(
+            conf.format(
+                user=run_as.name,
+                home=home,
+                host=endpoint.host,
+                port=endpoint.port,
+                data=_data(cluster),
+                bindir=installation(MAJOR).bindir,
+            )
+        )
         self._argv = (*argv, str(home / "conf"))
         self._environment = {"HOME": str(home), "PGHOST": endpoint.host, "PGPASSWORD": cluster.accounts.admin.password}
 
@@ -253,8 +259,10 @@ def serving(cluster: Cluster, data: Path) -> Iterator[None]:
         try:
             wait_until(
                 lambda: server.poll() is not None or not subprocess.run(ready, check=False).returncode,
-                deadline=600, pause=0.05, waiting_for=f"the server of {data}",
-            )  # fmt: skip
+                deadline=600,
+                pause=0.05,
+                waiting_for=f"the server of {data}",
+            )
             if server.poll() is not None:
                 log.seek(0)
                 raise SystemExit(f"PostgreSQL does not start with {data}: {log.read()[-1500:]}")
@@ -267,9 +275,17 @@ def _start(cluster: Cluster, argv: tuple[str, ...], output: int, **environment: 
     run_as = support.local(cluster).run_as
     user, group, groups = (run_as.uid, run_as.gid, list[int]()) if run_as.switches else (None, None, None)
     return subprocess.Popen(
-        argv, user=user, group=group, extra_groups=groups, cwd="/", env={"PATH": os.environ["PATH"], **environment},
-        stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, text=True,
-    )  # fmt: skip
+        argv,
+        user=user,
+        group=group,
+        extra_groups=groups,
+        cwd="/",
+        env={"PATH": os.environ["PATH"], **environment},
+        stdin=subprocess.DEVNULL,
+        stdout=output,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
 
 
 def _data(cluster: Cluster) -> Path:

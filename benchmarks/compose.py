@@ -17,10 +17,12 @@ def main() -> None:
     """Both sides in turn, images present."""
     print(f"docker compose, PostgreSQL {MAJOR}, a primary, a standby and Redis, images present")
     with support.folder() as folder:
-        found = in_turn({
-            "haop up: verified replication": lambda: haop_up(folder / "haop"),
-            "docker compose up --wait, written by hand": lambda: by_hand(folder / "hand"),
-        })  # fmt: skip
+        found = in_turn(
+            {
+                "haop up: verified replication": lambda: haop_up(folder / "haop"),
+                "docker compose up --wait, written by hand": lambda: by_hand(folder / "hand"),
+            }
+        )
         ours, theirs = found.values()
         ratio("haop up / docker compose up --wait", ours, theirs, 1.3)
         record("footprint", "compose", {"up": ours, "by-hand": theirs})

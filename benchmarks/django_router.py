@@ -45,11 +45,15 @@ SIDES: Mapping[str, Mapping[str, Any]] = {
     "kit": {"settings": {"MIDDLEWARE": ["haop.django.HealthCheckMiddleware"]}},
     "multidb": {
         "databases": _PLAIN,
-        "settings": {**_WITHOUT, "DATABASE_ROUTERS": ["multidb.PinningReplicaRouter"], "REPLICA_DATABASES": ["replica"],
-                     "MIDDLEWARE": ["multidb.middleware.PinningRouterMiddleware"]},
+        "settings": {
+            **_WITHOUT,
+            "DATABASE_ROUTERS": ["multidb.PinningReplicaRouter"],
+            "REPLICA_DATABASES": ["replica"],
+            "MIDDLEWARE": ["multidb.middleware.PinningRouterMiddleware"],
+        },
     },
     "plain": {"databases": _PLAIN, "settings": _WITHOUT},
-}  # fmt: skip
+}
 _TIMED = """
 import statistics, timeit, django
 django.setup()
@@ -83,8 +87,14 @@ def router_cost(cluster: Cluster) -> None:
     print("router.db_for_read, healthy: median of 9 times 20,000 calls", flush=True)
     found = {}
     for name in ("kit", "plain"):
-        done = subprocess.run((sys.executable, "-c", _TIMED), cwd=REPOSITORY, env=environment(cluster, SIDES[name]),
-                              capture_output=True, text=True, check=True)  # fmt: skip
+        done = subprocess.run(
+            (sys.executable, "-c", _TIMED),
+            cwd=REPOSITORY,
+            env=environment(cluster, SIDES[name]),
+            capture_output=True,
+            text=True,
+            check=True,
+        )
         found[name] = float(done.stdout)
         print(f"  {name:8} {found[name]:.2f} µs", flush=True)
     added = found["kit"] - found["plain"]
@@ -261,8 +271,9 @@ def write_directly(cluster: Cluster, seen: Seen, until: threading.Event) -> None
     while not until.wait(0.01):
         begun = time.monotonic()
         try:
-            link = link or open_connection(places, cluster.accounts.application, answer_seconds=1.0,
-                                           target_session_attrs="read-write")  # fmt: skip
+            link = link or open_connection(
+                places, cluster.accounts.application, answer_seconds=1.0, target_session_attrs="read-write"
+            )
             link.execute("INSERT INTO samples (name) VALUES ('direct')")
             seen.direct.append((begun, time.monotonic() - begun, 200))
         except psycopg.Error:
@@ -285,11 +296,14 @@ def figures(seen: Seen, fault: float) -> Outage:
     slow = [number for number, took in slots.items() if quantile(took) > max(2 * normal, 0.05)]
     back = (max(slow) + 1) * 0.25 if slow else 0.0
     return Outage(
-        failed=sum(status != 200 for _, _, status in seen.reads), asked=len(seen.reads),
-        slowest=max(took for _, took, _ in seen.reads), p99_normal=normal,
+        failed=sum(status != 200 for _, _, status in seen.reads),
+        asked=len(seen.reads),
+        slowest=max(took for _, took, _ in seen.reads),
+        p99_normal=normal,
         p99_back=back if back < _AFTER_SECONDS else None,
-        database=first(seen.direct, fault), application=first(seen.writes, fault),
-    )  # fmt: skip
+        database=first(seen.direct, fault),
+        application=first(seen.writes, fault),
+    )
 
 
 def quantile(values: list[float]) -> float:

@@ -198,9 +198,16 @@ def once(one: Side, cell: str, first: int) -> Run:
     seen = gaps.seen(ledger, side.survivors(one, primary), one.nodes[old].port, promoted_at)
     account = {} if cell == "switchover" else dict(one.account(wall))
     return Run(
-        one.name, one.version, cell, seen=seen, command=command, redundant=redundant, account=account,
-        after_end=None if ended is None else seen.first_after - ended, after_fault=seen.first_after - fault_at,
-    )  # fmt: skip
+        one.name,
+        one.version,
+        cell,
+        seen=seen,
+        command=command,
+        redundant=redundant,
+        account=account,
+        after_end=None if ended is None else seen.first_after - ended,
+        after_fault=seen.first_after - fault_at,
+    )
 
 
 def watch_resumed(one: Side, node: str, hung: list[psutil.Process]) -> float | None:

@@ -54,9 +54,12 @@ def tell(runs: Sequence[Run]) -> None:
     print("Seconds: median (slowest).\n")
     _head(names)
     for cell, told in (
-        ("switchover", "planned switchover"), ("stop", "clean stop"), ("kill", "SIGKILL"),
-        ("hang", "hang, resumed later"), ("cut", "SIGKILL, the stream cut before"),
-    ):  # fmt: skip
+        ("switchover", "planned switchover"),
+        ("stop", "clean stop"),
+        ("kill", "SIGKILL"),
+        ("hang", "hang, resumed later"),
+        ("cut", "SIGKILL, the stream cut before"),
+    ):
         _row(f"write gap: {told}", names, of, {cell}, _write_gap)
     _row("clean stop, from the postmaster's end", names, of, {"stop"}, lambda run: run.after_end)
     _row("clean stop, the command", names, of, {"stop"}, lambda run: run.command)

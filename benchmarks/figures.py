@@ -27,9 +27,12 @@ class Table(NamedTuple):
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
 _SIDES = {
-    "haop, local processes": "haop, processes", "haop, Compose": "haop, Compose", "repmgr tuned": "repmgr",
-    "pg_auto_failover aggressive": "pg_auto_failover", "Patroni fastest": "Patroni",
-}  # fmt: skip
+    "haop, local processes": "haop, processes",
+    "haop, Compose": "haop, Compose",
+    "repmgr tuned": "repmgr",
+    "pg_auto_failover aggressive": "pg_auto_failover",
+    "Patroni fastest": "Patroni",
+}
 _FAILOVER = {
     "switchover": ("write gap: planned switchover", _SECONDS),
     "kill": ("write gap: SIGKILL", _SECONDS),

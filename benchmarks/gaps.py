@@ -40,9 +40,10 @@ class Ledger:
     def acknowledged(self, *clients: str) -> list[Attempt]:
         """What was acknowledged to these clients, by the end of each; to all clients where none is named."""
         found = [
-            each for each in self.attempts.copy()
+            each
+            for each in self.attempts.copy()
             if each.outcome == ACKNOWLEDGED and (not clients or each.client in clients)
-        ]  # fmt: skip
+        ]
         return sorted(found, key=lambda each: each.ended)
 
     def first(self, client: str, port: int) -> float | None:
@@ -56,9 +57,11 @@ class Ledger:
             DeadlineExceeded: it did not within so many seconds.
         """
         return wait_until(
-            lambda: self.first(client, port), deadline=seconds, pause=0.05,
+            lambda: self.first(client, port),
+            deadline=seconds,
+            pause=0.05,
             waiting_for=f"an acknowledgement of port {port} to the {client}",
-        )  # fmt: skip
+        )
 
 
 @contextmanager
@@ -96,8 +99,9 @@ def running(asked: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
             everyone = {client for client, *_ in asked}
             wait_until(
                 lambda: everyone == {each.client for each in ledger.acknowledged()},
-                deadline=30, waiting_for="an answer to each client",
-            )  # fmt: skip
+                deadline=30,
+                waiting_for="an answer to each client",
+            )
             yield ledger
         finally:
             process.stdin.close()

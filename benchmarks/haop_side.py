@@ -142,9 +142,7 @@ def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
         HaopError: it did not come up.
     """
     name = f"shop-{os.getpid()}-bench"
-    wishes = Wishes(
-        name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
-    )  # fmt: skip
+    wishes = Wishes(name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3))
     cluster = Cluster.of(initialise(folder / "shop", wishes).project)
     root = cluster.project.root
     try:

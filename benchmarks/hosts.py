@@ -77,10 +77,14 @@ def measure(cluster: Cluster, side: str, fault: str) -> None:
     assert done.returncode in {0, 3}, "3: it missed its objective, such as no lost write"
     report = json.loads(done.stdout)
     result = {
-        "side": side, "fault": fault, "at": report["id"], "writes": report["longest_write_gap_seconds"],
+        "side": side,
+        "fault": fault,
+        "at": report["id"],
+        "writes": report["longest_write_gap_seconds"],
         "redundancy": report["redundancy_seconds"] or 0.0,
-        "lost": len(report["lost"]), "acknowledged": report["acknowledged_writes"],
-    }  # fmt: skip
+        "lost": len(report["lost"]),
+        "acknowledged": report["acknowledged_writes"],
+    }
     with RESULTS.open("a", encoding="utf-8") as file:
         file.write(json.dumps(result) + "\n")
     print(f"  {fault}, {side}: writes failed for {result['writes']:.1f} s, {result['lost']} lost", flush=True)

@@ -41,12 +41,14 @@ def main() -> None:
             up(one, support.Quiet())
             for each in (root, one.project.root):
                 succeeds((HAOP, "-C", str(each), "status"))
-            found = in_turn({
-                "haop status, three hosts": lambda: status(root),
-                "haop status, three hosts, to be connected": lambda: without_connections(root),
-                "haop status, one machine": lambda: status(one.project.root),
-                "a host's engine, asked through ssh": lambda: max(map(answer, machines)),
-            })  # fmt: skip
+            found = in_turn(
+                {
+                    "haop status, three hosts": lambda: status(root),
+                    "haop status, three hosts, to be connected": lambda: without_connections(root),
+                    "haop status, one machine": lambda: status(one.project.root),
+                    "a host's engine, asked through ssh": lambda: max(map(answer, machines)),
+                }
+            )
             machines[2].power_off()
             found |= in_turn({"haop status, one host dead": lambda: status(root)}, runs=5)
     ours, connecting, today, slowest, dead = found.values()

@@ -82,8 +82,10 @@ def patroni_cluster(bindir: Path, workdir: Path, nodes: int = 2, *, cache: Path 
             nodes={file.stem: Endpoint(HOST, port) for file, port in zip(files, ports[::2], strict=True)},
             apis={file.stem: port for file, port in zip(files, ports[1::2], strict=True)},
             admin=Login(user=users["superuser"]["username"], password=users["superuser"]["password"]),
-            folder=folder, agents=agents, start=start,
-        )  # fmt: skip
+            folder=folder,
+            agents=agents,
+            start=start,
+        )
 
 
 def patroni_venv(cache: Path) -> Path:
@@ -167,18 +169,29 @@ def _configuration(file: Path, bindir: Path, etcd: int, ports: list[int], users:
     """One node's settings: the shortest times that Patroni accepts, and the machine's watchdog left alone."""
     sql, api = (f"{HOST}:{port}" for port in ports)
     initdb = [{"encoding": "UTF8"}, {"locale": "C"}, {"auth": "scram-sha-256"}, "data-checksums"]
-    return json.dumps({
-        "scope": "peer", "name": file.stem, "etcd3": {"host": f"{HOST}:{etcd}"}, "watchdog": {"mode": "off"},
-        "restapi": {"listen": api, "connect_address": api, "authentication": users["superuser"]},
-        "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "postgresql": _SETTINGS},
-                      "initdb": initdb},
-        "postgresql": {
-            "listen": sql, "connect_address": sql, "bin_dir": str(bindir), "authentication": users,
-            "data_dir": str(file.with_suffix("")), "pgpass": str(file.with_suffix(".pgpass")),
-            "parameters": {"password_encryption": "scram-sha-256", "unix_socket_directories": ""},
-            "pg_hba": [f"host {database} all {HOST}/32 scram-sha-256" for database in ("all", "replication")],
-        },
-    })  # fmt: skip
+    return json.dumps(
+        {
+            "scope": "peer",
+            "name": file.stem,
+            "etcd3": {"host": f"{HOST}:{etcd}"},
+            "watchdog": {"mode": "off"},
+            "restapi": {"listen": api, "connect_address": api, "authentication": users["superuser"]},
+            "bootstrap": {
+                "dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "postgresql": _SETTINGS},
+                "initdb": initdb,
+            },
+            "postgresql": {
+                "listen": sql,
+                "connect_address": sql,
+                "bin_dir": str(bindir),
+                "authentication": users,
+                "data_dir": str(file.with_suffix("")),
+                "pgpass": str(file.with_suffix(".pgpass")),
+                "parameters": {"password_encryption": "scram-sha-256", "unix_socket_directories": ""},
+                "pg_hba": [f"host {database} all {HOST}/32 scram-sha-256" for database in ("all", "replication")],
+            },
+        }
+    )
 
 
 def _etcd_argv(etcd: str, client_port: int, peer_port: int) -> tuple[str, ...]:
@@ -194,9 +207,16 @@ def running_agent(
     """Run a program as the nodes' user, in the folder of its log; at the end ask it to stop, then insist."""
     with log.open("ab") as out:
         process = subprocess.Popen(
-            argv, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd=log.parent, start_new_session=True,
-            env={"PATH": os.environ["PATH"], "HOME": str(log.parent), **environment}, umask=0o077, **identity(),
-        )  # fmt: skip
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=out,
+            cwd=log.parent,
+            start_new_session=True,
+            env={"PATH": os.environ["PATH"], "HOME": str(log.parent), **environment},
+            umask=0o077,
+            **identity(),
+        )
     try:
         yield process
     finally:

@@ -69,8 +69,13 @@ class RepmgrSide(Peer):
         pid_file = f"{self.folder}/{node}.repmgrd.pid"
         Path(pid_file).unlink(missing_ok=True)  # a killed one leaves it
         argv = (
-            f"{self.bindir}/repmgrd", "-f", f"{self.folder}/{node}.conf", "--daemonize=false", "--pid-file", pid_file,
-        )  # fmt: skip
+            f"{self.bindir}/repmgrd",
+            "-f",
+            f"{self.folder}/{node}.conf",
+            "--daemonize=false",
+            "--pid-file",
+            pid_file,
+        )
         log = self.folder / f"{node}.repmgrd.log"
         self.agents[node] = self._stack.enter_context(running_agent(argv, log, self._peer.environment))
 

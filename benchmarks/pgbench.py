@@ -12,8 +12,15 @@ def pgbench(endpoint: Endpoint, login: Login, *words: str, major: int, seconds: 
     """Run it against one server, to its end; what it printed."""
     tls = {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(login.ca)} if login.ca else {}
     argv = (
-        str(installation(major).bindir / "pgbench"), "-h", endpoint.host, "-p", str(endpoint.port), "-U", login.user,
-        *words, login.database,
-    )  # fmt: skip
+        str(installation(major).bindir / "pgbench"),
+        "-h",
+        endpoint.host,
+        "-p",
+        str(endpoint.port),
+        "-U",
+        login.user,
+        *words,
+        login.database,
+    )
     environment = {"PATH": os.environ["PATH"], "PGPASSWORD": login.password, **tls}
     return run(argv, environment=environment, timeout=seconds + 120).stdout

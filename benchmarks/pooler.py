@@ -67,8 +67,11 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
     print(f"\n{title}: errors of all clients, and the longest time until a transaction succeeded")
     for name, runs in found.items():
         errors, longest = [each for each, _ in runs], [each for _, each in runs]
-        print(f"  {name:24} {statistics.median(errors):5.0f} errors [{min(errors)} to {max(errors)}], "
-              f"{statistics.median(longest):.2f} s [{min(longest):.2f} to {max(longest):.2f}]", flush=True)  # fmt: skip
+        print(
+            f"  {name:24} {statistics.median(errors):5.0f} errors [{min(errors)} to {max(errors)}], "
+            f"{statistics.median(longest):.2f} s [{min(longest):.2f} to {max(longest):.2f}]",
+            flush=True,
+        )
         cell = (statistics.median(errors), statistics.median(longest), max(longest))
         record("pooler", name, {f"{title}-{shop.project.spec.runtime}": cell})
 

@@ -16,12 +16,14 @@ def main() -> None:
         patronictl = same_python(Path(folder))
         for argv in ((HAOP, "--version"), (HAOP, "--help"), (patronictl, "--help")):
             succeeds(argv)
-        found = in_turn({
-            "python -c pass": lambda: wall((sys.executable, "-c", "pass")),
-            "haop --version": lambda: wall((HAOP, "--version")),
-            "haop --help": lambda: wall((HAOP, "--help")),
-            "patronictl --help": lambda: wall((patronictl, "--help")),
-        })  # fmt: skip
+        found = in_turn(
+            {
+                "python -c pass": lambda: wall((sys.executable, "-c", "pass")),
+                "haop --version": lambda: wall((HAOP, "--version")),
+                "haop --help": lambda: wall((HAOP, "--help")),
+                "patronictl --help": lambda: wall((patronictl, "--help")),
+            }
+        )
     ratio("haop --version / patronictl --help", found["haop --version"], found["patronictl --help"], 1 / 3)
     ratio("haop --help / patronictl --help", found["haop --help"], found["patronictl --help"], 1 / 3)
     record("footprint", "local", {"version": (found["haop --version"], found["patronictl --help"])})

@@ -32,11 +32,13 @@ def main() -> None:
         listing = (patronictl, *peer.patronictl[1:], "list")
         for argv in (listing, *((HAOP, "-C", str(root), "status") for root in roots.values())):
             succeeds(argv)
-        found = in_turn({
-            "haop status, 2 nodes": lambda: status(roots[2]),
-            "patronictl list, 2 nodes": lambda: wall(listing),
-            "haop status, 9 nodes": lambda: status(roots[9]),
-        })  # fmt: skip
+        found = in_turn(
+            {
+                "haop status, 2 nodes": lambda: status(roots[2]),
+                "patronictl list, 2 nodes": lambda: wall(listing),
+                "haop status, 9 nodes": lambda: status(roots[9]),
+            }
+        )
         ratio("haop status / patronictl list", found["haop status, 2 nodes"], found["patronictl list, 2 nodes"], 0.65)
         ratio("haop status, 9 nodes / 2 nodes", found["haop status, 9 nodes"], found["haop status, 2 nodes"], 1.5)
         silent_node(folder, system.major)

@@ -70,9 +70,7 @@ def main(runs: int) -> None:
 
 def haop_side(root: Path, stack: ExitStack) -> Side:
     """A cluster of haop's with its defaults, on local processes."""
-    wishes = Wishes(
-        name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2)
-    )  # fmt: skip
+    wishes = Wishes(name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2))
     cluster = stack.enter_context(support.running(Cluster.of(initialise(root, wishes).project)))
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
 
@@ -133,7 +131,7 @@ def await_writes(ledger: Ledger, *, except_by: str | None = None) -> None:
     """Wait until a write was acknowledged."""
     wait_until(
         lambda: ledger.acknowledged(except_by=except_by), deadline=60, waiting_for="an acknowledged write", pause=0.01
-    )  # fmt: skip
+    )
 
 
 def primary_of(side: Side) -> str | None:

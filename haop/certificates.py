@@ -121,9 +121,14 @@ def _signed_authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.
 
 
 def _signed(
-    node: str, key: ec.EllipticCurvePrivateKey, issuer: x509.Certificate, issuer_key: ec.EllipticCurvePrivateKey, *,
-    address: str | None, names: Sequence[str],
-) -> x509.Certificate:  # fmt: skip
+    node: str,
+    key: ec.EllipticCurvePrivateKey,
+    issuer: x509.Certificate,
+    issuer_key: ec.EllipticCurvePrivateKey,
+    *,
+    address: str | None,
+    names: Sequence[str],
+) -> x509.Certificate:
     places = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *filter(None, [address]), *names])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if address else [])]
     builder = (
@@ -156,10 +161,16 @@ def _builder(
 
 def _usage(*, of_authority: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not of_authority, key_cert_sign=of_authority, crl_sign=of_authority,
-        content_commitment=False, key_encipherment=False, data_encipherment=False, key_agreement=False,
-        encipher_only=False, decipher_only=False,
-    )  # fmt: skip
+        digital_signature=not of_authority,
+        key_cert_sign=of_authority,
+        crl_sign=of_authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
 
 
 def _name(common_name: str) -> x509.Name:

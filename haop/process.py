@@ -104,9 +104,7 @@ def pieces(
         CommandFailed: it could not be started, or failed.
     """
     lines: deque[str] = deque(maxlen=3)
-    with _started(
-        argv, environment, cwd, stdin=subprocess.PIPE, stderr=subprocess.PIPE, **_identity(run_as)
-    ) as child:  # fmt: skip
+    with _started(argv, environment, cwd, stdin=subprocess.PIPE, stderr=subprocess.PIPE, **_identity(run_as)) as child:
         assert child.stdout
         assert child.stderr
 
@@ -140,9 +138,15 @@ def _started(
         with defer_signals():  # an interrupt before the program is registered would leave it running
             try:
                 child = _start(
-                    argv, stdout=subprocess.PIPE, encoding="utf-8", errors="replace", env=_environment(environment),
-                    cwd=cwd, start_new_session=True, **{"stdin": subprocess.DEVNULL, **options},
-                )  # fmt: skip
+                    argv,
+                    stdout=subprocess.PIPE,
+                    encoding="utf-8",
+                    errors="replace",
+                    env=_environment(environment),
+                    cwd=cwd,
+                    start_new_session=True,
+                    **{"stdin": subprocess.DEVNULL, **options},
+                )
             except OSError as error:
                 raise CommandFailed(f"cannot run {argv[0]}: {error.strerror}") from error
             stack.enter_context(child)
@@ -179,9 +183,14 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
     ended = f"ended {uuid4()}"
     lines: deque[str] = deque(maxlen=3)
     with _start(
-        ("sh", "-c", script, "sh", ended, *argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-        env=_environment(environment), encoding="utf-8", errors="replace", start_new_session=True,
-    ) as child:  # fmt: skip
+        ("sh", "-c", script, "sh", ended, *argv),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env=_environment(environment),
+        encoding="utf-8",
+        errors="replace",
+        start_new_session=True,
+    ) as child:
         assert child.stdin
         assert child.stdout
         try:
@@ -236,9 +245,15 @@ def spawn(
     """
     with log.open("ab") if isinstance(log, Path) else nullcontext(log) as output:
         child = _start(
-            argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_environment(environment), cwd=cwd,
-            start_new_session=True, **_identity(run_as),
-        )  # fmt: skip
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env=_environment(environment),
+            cwd=cwd,
+            start_new_session=True,
+            **_identity(run_as),
+        )
     _LOG.debug("%s  runs as process %d", shlex.join(argv), child.pid)
     # Without an exit code, Popen would warn that the program still runs.
     child.returncode = 0

@@ -156,10 +156,15 @@ class Project:
     ) -> Event:
         """Append to the audit trail."""
         event = Event(
-            at=at, actor=actor(), action=action, outcome=outcome, node=node,
-            duration_seconds=None if duration_seconds is None else round(duration_seconds, 3), detail=detail,
+            at=at,
+            actor=actor(),
+            action=action,
+            outcome=outcome,
+            node=node,
+            duration_seconds=None if duration_seconds is None else round(duration_seconds, 3),
+            detail=detail,
             phases=phases,
-        )  # fmt: skip
+        )
         values = {**asdict(event), "at": event.at.isoformat(timespec="milliseconds")}
         if phases is None:  # unknown to earlier versions of haop
             del values["phases"]

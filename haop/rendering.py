@@ -130,9 +130,14 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
         more: the values of `initdb.sh`.
     """
     values = {
-        "cluster": spec.name, "database": spec.database, "owner": spec.owner, "confirming": "", "patroni": True,
-        "session": session.options(session.own(spec.postgres)), "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
-    }  # fmt: skip
+        "cluster": spec.name,
+        "database": spec.database,
+        "owner": spec.owner,
+        "confirming": "",
+        "patroni": True,
+        "session": session.options(session.own(spec.postgres)),
+        "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
+    }
     files = _rendered(["initdb.sh", "new_cluster.sh", "init_scripts.sh"], {**values, **more})
     return {**files, "roles.sql": _ROLES.read_text(encoding="utf-8")}
 
@@ -141,11 +146,24 @@ def project(spec: ClusterSpec) -> dict[str, str]:
     """The files that `haop init` writes beside `stack/`, as file name to content. Each call makes new passwords."""
     environment = _environment()
     toml = environment.get_template("haop.toml.j2").render(
-        name=spec.name, postgres=spec.postgres, runtime=spec.runtime, engine=spec.engine, durability=spec.durability,
-        database=spec.database, owner=spec.owner, nodes=spec.nodes, parameters=spec.parameters,
-        require_tls=spec.require_tls, places=spec.places, endpoint=spec.endpoint, sync_strict=spec.sync_strict,
-        bindir=spec.local.bindir, image=spec.compose.image, sidecars=spec.sidecars, kinds=[kind.name for kind in KINDS],
-    )  # fmt: skip
+        name=spec.name,
+        postgres=spec.postgres,
+        runtime=spec.runtime,
+        engine=spec.engine,
+        durability=spec.durability,
+        database=spec.database,
+        owner=spec.owner,
+        nodes=spec.nodes,
+        parameters=spec.parameters,
+        require_tls=spec.require_tls,
+        places=spec.places,
+        endpoint=spec.endpoint,
+        sync_strict=spec.sync_strict,
+        bindir=spec.local.bindir,
+        image=spec.compose.image,
+        sidecars=spec.sidecars,
+        kinds=[kind.name for kind in KINDS],
+    )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
     env = environment.get_template("env.j2")
     shape = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}

@@ -127,14 +127,18 @@ def require_trusted(folder: Path, *names: str) -> None:
         with suppress(FileNotFoundError):
             if (status := path.lstat()).st_uid not in trusted:
                 name = _user_of(status).name
-                raise Refused(f"{path} belongs to {name}, who could use haop to run programs as you",
-                              hint=f"run haop as {name}, or in a folder of your own")  # fmt: skip
+                raise Refused(
+                    f"{path} belongs to {name}, who could use haop to run programs as you",
+                    hint=f"run haop as {name}, or in a folder of your own",
+                )
     if me == 0 and not theirs:
         for part in (*(folder / name for name in names if (folder / name).exists()), folder, *folder.parents):
             status = part.stat()
             if others_write(status) and not (status.st_mode & stat.S_ISVTX and part in folder.parents):
-                raise Refused(f"other users can write to {part}, and haop as root would run their files",
-                              hint=f"chmod go-w {shlex.quote(str(part))}")  # fmt: skip
+                raise Refused(
+                    f"other users can write to {part}, and haop as root would run their files",
+                    hint=f"chmod go-w {shlex.quote(str(part))}",
+                )
 
 
 def others_write(status: os.stat_result) -> bool:

@@ -76,9 +76,13 @@ def _small_disk(cluster: Cluster, node: str, image: Path) -> Iterator[None]:
             )
             options = ("type=ext4", f"device={device}")
             _run(
-                "docker", "volume", "create", *(a for o in options for a in ("--opt", o)),
-                *(a for label in labels for a in ("--label", label)), f"{name}_{node}",
-            )  # fmt: skip
+                "docker",
+                "volume",
+                "create",
+                *(a for o in options for a in ("--opt", o)),
+                *(a for label in labels for a in ("--label", label)),
+                f"{name}_{node}",
+            )
         else:
             home.mkdir(parents=True)
             _run("mount", device, str(home))
@@ -120,10 +124,11 @@ def small_project(runtime: str, folder: Path) -> Iterator[Cluster]:
 def fill(cluster: Cluster, node: str) -> None:
     """To the last block: what the file system refuses to a large file it may still give to small ones."""
     support.by_hand(
-        cluster, node,
+        cluster,
+        node,
         'cat /dev/zero >"$PGDATA.filler" 2>/dev/null || true; n=0; '
         'while echo >"$PGDATA.filler.$n"; do n=$((n + 1)); sync -f "$PGDATA.filler"; done 2>/dev/null',
-    )  # fmt: skip
+    )
 
 
 def clear(cluster: Cluster, node: str) -> None:

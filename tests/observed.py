@@ -24,18 +24,33 @@ RUNNING, STOPPED, ABSENT = ServiceState(State.RUNNING), ServiceState(State.STOPP
 FENCED = ServiceState(State.STOPPED, fenced=True)
 
 _PRIMARY = Server(
-    role=Role.PRIMARY, timeline=1, lsn=Lsn(10), received_lsn=None, lag_seconds=0.0, receiver=None, primary_since=None,
-    synchronous_standby_names="", version_num=180006, system_identifier="1", checksums=True, tls=True, started_at=NOW,
-)  # fmt: skip
+    role=Role.PRIMARY,
+    timeline=1,
+    lsn=Lsn(10),
+    received_lsn=None,
+    lag_seconds=0.0,
+    receiver=None,
+    primary_since=None,
+    synchronous_standby_names="",
+    version_num=180006,
+    system_identifier="1",
+    checksums=True,
+    tls=True,
+    started_at=NOW,
+)
 _STANDBY = replace(_PRIMARY, role=Role.STANDBY, receiver="streaming", upstream=SOMEWHERE)
 
 
 def haop_toml(**values: Any) -> ClusterSpec:
     """The specification of db1 and db2; `values` are fields of `ClusterSpec`."""
     usual: dict[str, Any] = {
-        "name": "shop", "postgres": 18, "database": "shop", "owner": "shop", "parameters": {},
+        "name": "shop",
+        "postgres": 18,
+        "database": "shop",
+        "owner": "shop",
+        "parameters": {},
         "nodes": (NodeSpec("db1", 5432), NodeSpec("db2", 5433)),
-    }  # fmt: skip
+    }
     return ClusterSpec(**usual | values)
 
 

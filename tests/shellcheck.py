@@ -36,10 +36,14 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
             (max(POSTGRES_VERSIONS), None, Durability.ASYNC),
         ):
             spec = ClusterSpec(
-                name="shop", postgres=major, runtime=runtime, durability=durability, parameters={},
+                name="shop",
+                postgres=major,
+                runtime=runtime,
+                durability=durability,
+                parameters={},
                 nodes=(NodeSpec("db1", 5432, adopted if runtime == "compose" else None), NodeSpec("db2", 5433)),
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes} | endpoints(ProxySpec()),
-            )  # fmt: skip
+            )
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
     project = initialise(folder / "spread", Wishes(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:

@@ -140,10 +140,16 @@ def make_project(
     name = "shop" if runtime == "local" else f"shop-{os.getpid()}-{next(_COUNT)}"
     first = free_ports(nodes, 11000, 500) if runtime == "hosts" else free_ports(nodes + 1)
     wishes = Wishes(
-        name=name, nodes=nodes, postgres=postgres or (PATRONI_POSTGRES if runtime == "hosts" else None),
-        durability=durability, database="shop", runtime=runtime, hosts=tuple(hosts),
-        engine="patroni" if runtime == "hosts" else "streaming", first_port=None if hosts else first,
-    )  # fmt: skip
+        name=name,
+        nodes=nodes,
+        postgres=postgres or (PATRONI_POSTGRES if runtime == "hosts" else None),
+        durability=durability,
+        database="shop",
+        runtime=runtime,
+        hosts=tuple(hosts),
+        engine="patroni" if runtime == "hosts" else "streaming",
+        first_port=None if hosts else first,
+    )
     root = initialise(where, wishes).project.root
     config = root / "haop.toml"
     # What a drill is judged by must not depend on how busy this machine is.
@@ -263,10 +269,23 @@ def by_hand(cluster: Cluster, node: str, script: str) -> str:
     runtime, spec = cluster.runtime, cluster.project.spec
     found = runtime.containers(node) if isinstance(runtime, HostsRuntime) else containers(cluster).stack.containers
     argv = (
-        "docker", "run", "--rm", "--network", "none", "--volumes-from", found.id(node),
-        "--user", "postgres", "--env", f"PGDATA={layout(spec.postgres).data}", "--entrypoint", "sh",
-        f"postgres:{spec.postgres}", "-euc", script,
-    )  # fmt: skip
+        "docker",
+        "run",
+        "--rm",
+        "--network",
+        "none",
+        "--volumes-from",
+        found.id(node),
+        "--user",
+        "postgres",
+        "--env",
+        f"PGDATA={layout(spec.postgres).data}",
+        "--entrypoint",
+        "sh",
+        f"postgres:{spec.postgres}",
+        "-euc",
+        script,
+    )
     return run(argv).stdout
 
 
@@ -284,11 +303,25 @@ def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
         return
     compose, name = containers(cluster), f"by-hand-{os.getpid()}-{next(_COUNT)}"
     argv = (
-        "docker", "run", "--detach", "--name", name, "--network", "none",
-        "--volumes-from", compose.stack.containers.id(node), "--user", "postgres",
-        "--env", f"PGDATA={compose.stack.data}", "--entrypoint", "sh",
-        f"postgres:{cluster.project.spec.postgres}", "-euc", f'{before}\nexec postgres -D "$PGDATA"',
-    )  # fmt: skip
+        "docker",
+        "run",
+        "--detach",
+        "--name",
+        name,
+        "--network",
+        "none",
+        "--volumes-from",
+        compose.stack.containers.id(node),
+        "--user",
+        "postgres",
+        "--env",
+        f"PGDATA={compose.stack.data}",
+        "--entrypoint",
+        "sh",
+        f"postgres:{cluster.project.spec.postgres}",
+        "-euc",
+        f'{before}\nexec postgres -D "$PGDATA"',
+    )
     run(argv)
     try:
         yield
@@ -326,8 +359,10 @@ def print_logs(cluster: Cluster) -> None:
     spec = cluster.project.spec
     beside = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
     for name in (*(node.name for node in spec.nodes), *beside):
-        lines = [f"{line.at:%H:%M:%S.%f} {line.level} {line.message}" for line in cluster.runtime.logs(
-            [name], follow=False, since=None)]  # fmt: skip
+        lines = [
+            f"{line.at:%H:%M:%S.%f} {line.level} {line.message}"
+            for line in cluster.runtime.logs([name], follow=False, since=None)
+        ]
         earlier = [line for line in lines[:-40] if " haop: " in line]
         print(f"--- {name}", *earlier, "...", *lines[-40:], sep="\n")
 

@@ -218,19 +218,23 @@ def prometheus() -> tuple[str, ...]:
         },
     }
     return (
-        "prometheus", f"--config.file={written('prometheus.yml', settings)}", "--storage.tsdb.path=/data",
-        f"--web.listen-address={os.environ['HAOP_LISTEN']}:{PORT}", "--log.level=warn",
+        "prometheus",
+        f"--config.file={written('prometheus.yml', settings)}",
+        "--storage.tsdb.path=/data",
+        f"--web.listen-address={os.environ['HAOP_LISTEN']}:{PORT}",
+        "--log.level=warn",
         "--rules.alert.resend-delay=10s",  # an alert that Alertmanager has missed, because it was starting
         "--query.lookback-delta=30s",  # after a restart the last samples are those from before it
-    )  # fmt: skip
+    )
 
 
 def alertmanager() -> tuple[str, ...]:
     """Its command. It forgets with the container whom it has told: an alert that goes on is told again."""
     webhook = {
-        "url": f"http://127.0.0.1:{BETWEEN}/", "send_resolved": True,
+        "url": f"http://127.0.0.1:{BETWEEN}/",
+        "send_resolved": True,
         "http_config": {"authorization": {"credentials": TOKEN}},
-    }  # fmt: skip
+    }
     settings = {
         "route": {
             "receiver": "haop",
@@ -243,22 +247,29 @@ def alertmanager() -> tuple[str, ...]:
     }
     users = {"basic_auth_users": {"haop": bcrypt.hashpw(TOKEN.encode(), bcrypt.gensalt(4)).decode()}}
     return (
-        "prometheus-alertmanager", f"--config.file={written('alertmanager.yml', settings)}",
-        f"--storage.path={STATE}/alertmanager", f"--web.listen-address=127.0.0.1:{ALERTMANAGER}",
-        f"--web.config.file={written('users.yml', users)}", "--cluster.listen-address=", "--log.level=warn",
-    )  # fmt: skip
+        "prometheus-alertmanager",
+        f"--config.file={written('alertmanager.yml', settings)}",
+        f"--storage.path={STATE}/alertmanager",
+        f"--web.listen-address=127.0.0.1:{ALERTMANAGER}",
+        f"--web.config.file={written('users.yml', users)}",
+        "--cluster.listen-address=",
+        "--log.level=warn",
+    )
 
 
 def export(index: int, place: str) -> None:
     """Run the exporter of a node; the alerts do not need it."""
     proof = "sslmode=verify-full&sslrootcert=/run/secrets/ca.crt" if secret("ca.crt") else "sslmode=disable"
     own = {
-        "DATA_SOURCE_URI": f"{place}/postgres?{proof}&connect_timeout=3", "DATA_SOURCE_USER": "haop_exporter",
+        "DATA_SOURCE_URI": f"{place}/postgres?{proof}&connect_timeout=3",
+        "DATA_SOURCE_USER": "haop_exporter",
         "DATA_SOURCE_PASS_FILE": str(SECRETS / "exporter"),
-    }  # fmt: skip
+    }
     command = (
-        "prometheus-postgres-exporter", f"--web.listen-address=127.0.0.1:{EXPORTERS + index}", "--log.level=error",
-    )  # fmt: skip
+        "prometheus-postgres-exporter",
+        f"--web.listen-address=127.0.0.1:{EXPORTERS + index}",
+        "--log.level=error",
+    )
     while True:
         subprocess.run(command, env={**os.environ, **own}, check=False)
         time.sleep(10)

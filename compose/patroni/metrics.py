@@ -163,9 +163,10 @@ class Gathering:
             if now - self.newest[name][1] < STALE_SECONDS or name in self.watchers.keys() - self.rest.keys():
                 yield from json.loads(b64decode(each["value"]))
         silent = {
-            watcher for name, watcher in self.watchers.items()
+            watcher
+            for name, watcher in self.watchers.items()
             if now - self.newest[name][1] > STALE_SECONDS and "xlog" in found.get(name, {})
-        }  # fmt: skip
+        }
         for watcher in silent:
             yield "haop_finding", {"code": "guard-stalled", "severity": "error", "node": watcher}, 1
 

@@ -50,9 +50,12 @@ def execute(
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
     cluster = Cluster.of(project := load(folder))
     with (
-        lock.held(project, "adopt"), guard_hold.hold(project, "adopt"),
-        audited(project, "adopt", node="db1") as outcome, _resumable(folder, begun), foreign() as docker,
-    ):  # fmt: skip
+        lock.held(project, "adopt"),
+        guard_hold.hold(project, "adopt"),
+        audited(project, "adopt", node="db1") as outcome,
+        _resumable(folder, begun),
+        foreign() as docker,
+    ):
         outcome.detail = f"{begun.container}, volume {begun.taken.volume}"
         if not begun.prepared:
             _prepare(cluster, begun, docker, progress, given)

@@ -42,18 +42,28 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
     if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
-    text = rendering.override({
-        "begin": _BEGIN, "end": _END, "is_new": bool(new), "service": old.service, "cluster": cluster,
-        "project": project.name,
-        "folder": os.path.relpath(folder, Path(project.folder).resolve()), "mount": taken.mount, "variables": variables,
-        "on_default": config.get("networks") == {"default": None},  # implicitly, which another network would end
-    })  # fmt: skip
+    text = rendering.override(
+        {
+            "begin": _BEGIN,
+            "end": _END,
+            "is_new": bool(new),
+            "service": old.service,
+            "cluster": cluster,
+            "project": project.name,
+            "folder": os.path.relpath(folder, Path(project.folder).resolve()),
+            "mount": taken.mount,
+            "variables": variables,
+            "on_default": config.get("networks") == {"default": None},  # implicitly, which another network would end
+        }
+    )
     return Override(
-        project=replace(project, files=(*project.files, str(new))) if new else project, service=old.service,
-        file=str(new or project.files[-1]), text=text,
+        project=replace(project, files=(*project.files, str(new))) if new else project,
+        service=old.service,
+        file=str(new or project.files[-1]),
+        text=text,
         # Not beside it: it may have passwords, and git would not ignore another name.
         copy=None if new else str(folder / STATE / f"{Path(project.files[-1]).name}.before-haop"),
-    )  # fmt: skip
+    )
 
 
 def default_file(folder: Path) -> Path | None:

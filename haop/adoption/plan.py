@@ -71,10 +71,12 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
     _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
     assert not isinstance(database, Remark)
     wanted = rules.Wanted(
-        name=name, ports=_ports(old, server, wishes, in_place=in_place), in_place=in_place,
+        name=name,
+        ports=_ports(old, server, wishes, in_place=in_place),
+        in_place=in_place,
         # The next build of the service would take the image's name.
         image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
-    )  # fmt: skip
+    )
     decided = rules.decide(old, server, wanted, database, known)
     if in_place:
         lines = override.plan(old, server, config, folder, name)

@@ -34,9 +34,13 @@ class Record:
         """Before its first step."""
         old = decided.container
         return cls(
-            container=old.name, id=old.id, taken=decided.taken, accounts=decided.accounts, undo=decided.undo,
+            container=old.name,
+            id=old.id,
+            taken=decided.taken,
+            accounts=decided.accounts,
+            undo=decided.undo,
             override=decided.override,
-        )  # fmt: skip
+        )
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:

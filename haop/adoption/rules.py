@@ -59,10 +59,16 @@ def decide(
     first, *more = wanted.ports
     nodes = (NodeSpec("db1", first, taken.volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
-        name=wanted.name, postgres=server.major, nodes=nodes, runtime="compose", database=database.name, owner=owner,
-        parameters=parameters, compose=ComposeSpec(image=wanted.image or old.image, shm_size="256m"),
+        name=wanted.name,
+        postgres=server.major,
+        nodes=nodes,
+        runtime="compose",
+        database=database.name,
+        owner=owner,
+        parameters=parameters,
+        compose=ComposeSpec(image=wanted.image or old.image, shm_size="256m"),
         endpoint=_endpoint(old, server) if wanted.in_place else ProxySpec(port=0, replica_port=0),
-    )  # fmt: skip
+    )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
     accounts = {
         role: Account(name=role, made=not server.role(role), password_key=key)
@@ -107,9 +113,12 @@ def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
             allow += [] if network.is_loopback else [str(network)]
     is_own = allow and address not in {"", EVERY_ADDRESS} and ":" not in address
     return ProxySpec(
-        port=port, replica_port=0, listen=address if is_own else LOOPBACK, allow=tuple(sorted(set(allow))),
+        port=port,
+        replica_port=0,
+        listen=address if is_own else LOOPBACK,
+        allow=tuple(sorted(set(allow))),
         service=old.service,
-    )  # fmt: skip
+    )
 
 
 def carried(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:

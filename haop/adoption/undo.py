@@ -127,6 +127,9 @@ def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
         return None
 
     return wait_until(
-        answering, deadline=_START_SECONDS, pause=0.2, waiting_for=f"{begun.container} to answer",
+        answering,
+        deadline=_START_SECONDS,
+        pause=0.2,
+        waiting_for=f"{begun.container} to answer",
         hint=f"see why: docker logs {begun.container}; then: haop adopt --undo",
-    )  # fmt: skip
+    )

@@ -194,11 +194,16 @@ def choose(repository: Repository, way: Route, backup: Backup, read: Stretch, sc
     exact = (way.lsn is not None and reached >= way.lsn) or (way.time is not None and way.time == scan.commit)
     complete = not at_limit and (scan.later is not None or exact)
     return Choice(
-        title=way.title, backup=backup, timeline=timeline, stop=scan.stop, commit=scan.commit, end=reached,
+        title=way.title,
+        backup=backup,
+        timeline=timeline,
+        stop=scan.stop,
+        commit=scan.commit,
+        end=reached,
         fork=f"{repository.name(*fork)}:{end.position % repository.segment_bytes}" if fork and end else None,
         open_ended=not complete,
         missing=None if complete else _missing(repository, way, read, scan, reached),
-    )  # fmt: skip
+    )
 
 
 def why_not(repository: Repository, way: Route, read: Stretch, scan: Scan) -> str:

@@ -136,11 +136,12 @@ def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
         return ()
     return (
         Finding(
-            code="backup-keep-ambiguous", severity=Severity.WARNING,
+            code="backup-keep-ambiguous",
+            severity=Severity.WARNING,
             message=f'backup.keep = "{count}m" can mean {count} minutes or {count} months: no backup is pruned',
             hint=f'write "{count}min" for minutes or "{count}mo" for months in haop.toml, then: haop up --yes',
         ),
-    )  # fmt: skip
+    )
 
 
 def prune(service: BackupService, confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:

@@ -32,9 +32,10 @@ def move_back(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: 
     kept = there & {each.key for each in asked if each.kind in RELATIONS}
     # A view on the copy of a table that is still there would show the past for ever.
     gone = [
-        each for each in asked
+        each
+        for each in asked
         if each.key not in there and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
-    ]  # fmt: skip
+    ]
     subjects = gone or asked
     units = _closure([each.unit for each in (*subjects, *(each for each in objects if not each.asked))], needed)
     moving = [each for each in objects if each.unit in units]

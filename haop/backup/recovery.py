@@ -33,9 +33,14 @@ class Recovery:
     """One recovery. Making it reads the WAL, and changes nothing."""
 
     def __init__(
-        self, service: BackupService, repository: Repository, target: Target, *, accept_loss: bool = False,
+        self,
+        service: BackupService,
+        repository: Repository,
+        target: Target,
+        *,
+        accept_loss: bool = False,
         fetch: Callable[[Backup], None] = lambda _: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Choose the backup.
 
         Args:

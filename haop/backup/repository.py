@@ -228,12 +228,19 @@ def parse(lines: Iterable[str]) -> Repository:
     restores = [*_undone(texts["undone"]), *(each.restore for each in restored if each.restore)]
     current = [timeline for (timeline, _), each in segments.items() if not each.aside]
     return Repository(
-        backups=backups, unreadable=unreadable, segments=segments, damaged=frozenset(texts["damaged"]),
-        histories=histories, points=tuple(_points(texts["points"])), segment_bytes=size, health=parse_health(lines),
+        backups=backups,
+        unreadable=unreadable,
+        segments=segments,
+        damaged=frozenset(texts["damaged"]),
+        histories=histories,
+        points=tuple(_points(texts["points"])),
+        segment_bytes=size,
+        health=parse_health(lines),
         restores=tuple(sorted(restores, key=lambda each: each.at)),
         timeline=max([1, *(each.timeline for each in restored), *current]),
-        highest=max([1, *histories, *(timeline for timeline, _ in segments)]), **values,
-    )  # fmt: skip
+        highest=max([1, *histories, *(timeline for timeline, _ in segments)]),
+        **values,
+    )
 
 
 def parse_health(lines: Iterable[str]) -> Health:
@@ -272,9 +279,14 @@ def parse_backup(info: str) -> Backup:
     name, parent, timeline, start, end, size, ended = info.split()[:7]
     _begun(name)
     return Backup(
-        id=name, parent=None if parent == "-" else parent, timeline=int(timeline), start=Lsn.parse(start),
-        end=Lsn.parse(end), kibibytes=int(size), ended=_moment(ended),
-    )  # fmt: skip
+        id=name,
+        parent=None if parent == "-" else parent,
+        timeline=int(timeline),
+        start=Lsn.parse(start),
+        end=Lsn.parse(end),
+        kibibytes=int(size),
+        ended=_moment(ended),
+    )
 
 
 def local_time(moment: datetime) -> str:
@@ -318,10 +330,13 @@ def _backups(
             unmarked = mark is None or (left is not None and (left[1], Lsn.parse(left[2])) in forks)
             has_parent = backup.parent is None or (backup.parent in found and found[backup.parent].sound)
             found[name] = replace(
-                backup, id=name, stored_bytes=None if "/PG_VERSION" in sizes else sum(sizes.values()),
-                kept=f"backups/{name}.keep" in texts, drilled=name in texts.get("drilled", ()),
+                backup,
+                id=name,
+                stored_bytes=None if "/PG_VERSION" in sizes else sum(sizes.values()),
+                kept=f"backups/{name}.keep" in texts,
+                drilled=name in texts.get("drilled", ()),
                 sound=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
-            )  # fmt: skip
+            )
     return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))
 
 

@@ -138,9 +138,14 @@ def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_
         where = undo.execute(cluster, begun, Steps())
         ERR.print(f"{begun.container} runs alone again; the cluster's files are in {where}", soft_wrap=True)
     if as_json:
-        print_json({
-            "schema": "haop.adopt.undo/1", "container": begun.container, "folder": str(where), "done": not dry_run,
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.adopt.undo/1",
+                "container": begun.container,
+                "folder": str(where),
+                "done": not dry_run,
+            }
+        )
 
 
 def _name(plan: "Adoption | Record") -> str:
@@ -197,17 +202,27 @@ def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str
     from haop.model.adoption import Adoption
 
     document: dict[str, Any] = {
-        "schema": "haop.adopt/1", "container": _name(plan), "folder": str(where), "done": done,
-        "volume": asdict(plan.taken), "undo": plan.undo,
+        "schema": "haop.adopt/1",
+        "container": _name(plan),
+        "folder": str(where),
+        "done": done,
+        "volume": asdict(plan.taken),
+        "undo": plan.undo,
         "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
-        if plan.override else None,
-    }  # fmt: skip
+        if plan.override
+        else None,
+    }
     if isinstance(plan, Adoption):
         spec = plan.spec
         document |= {
-            "image": plan.container.image, "postgres": spec.postgres, "cluster": spec.name, "database": spec.database,
-            "owner": spec.owner, "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
-            "parameters": dict(spec.parameters), "passwords": [account.name for account in plan.accounts],
+            "image": plan.container.image,
+            "postgres": spec.postgres,
+            "cluster": spec.name,
+            "database": spec.database,
+            "owner": spec.owner,
+            "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
+            "parameters": dict(spec.parameters),
+            "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],
-        }  # fmt: skip
+        }
     return document

@@ -93,16 +93,30 @@ def list_backups(
 
 def _document(found: "Repository") -> dict[str, object]:
     return {
-        "backups": [{
-            "id": each.id, "at": each.at.isoformat(), "parent": each.parent, "bytes": each.kibibytes * 1024,
-            "stored_bytes": each.stored_bytes or each.kibibytes * 1024, "kept": each.kept, "drilled": each.drilled,
-            "later_wal": not found.is_alone(each), "usable": found.is_usable(each),
-        } for each in found.backups],
+        "backups": [
+            {
+                "id": each.id,
+                "at": each.at.isoformat(),
+                "parent": each.parent,
+                "bytes": each.kibibytes * 1024,
+                "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
+                "kept": each.kept,
+                "drilled": each.drilled,
+                "later_wal": not found.is_alone(each),
+                "usable": found.is_usable(each),
+            }
+            for each in found.backups
+        ],
         "ranges": [{"begin": each.begin.isoformat(), "end": each.end.isoformat()} for each in found.ranges],
-        "restore_points": [{
-            "name": each.name, "at": each.at.isoformat(), "lsn": str(each.lsn),
-        } for each in found.points],
-    }  # fmt: skip
+        "restore_points": [
+            {
+                "name": each.name,
+                "at": each.at.isoformat(),
+                "lsn": str(each.lsn),
+            }
+            for each in found.points
+        ],
+    }
 
 
 def _print_table(found: "Repository") -> None:
@@ -132,9 +146,11 @@ def _print_table(found: "Repository") -> None:
 
 def _state(found: "Repository", backup: "Backup") -> str:
     marks = {
-        "unusable": not backup.sound, "undone by a restore": backup.sound and not found.is_usable(backup),
-        "kept": backup.kept, "kept: last drill": backup.drilled and not backup.kept,
-    }  # fmt: skip
+        "unusable": not backup.sound,
+        "undone by a restore": backup.sound and not found.is_usable(backup),
+        "kept": backup.kept,
+        "kept: last drill": backup.drilled and not backup.kept,
+    }
     return ", ".join(mark for mark, applies in marks.items() if applies)
 
 

@@ -19,10 +19,15 @@ _STYLES = {Outcome.OK: "green", Outcome.DIFFERENT: "bold red", Outcome.NOT_COMPA
 
 def check(spec: ClusterSpec, checked: Checked) -> RenderableType:
     """A row for each check of each node, then the summary and the hints."""
-    table = FittedTable([
-        Column("Check"), Column("Node"), Column("Outcome"), Column("Time", numeric=True, drop_order=1),
-        Column("Evidence", wraps=True),
-    ])  # fmt: skip
+    table = FittedTable(
+        [
+            Column("Check"),
+            Column("Node"),
+            Column("Outcome"),
+            Column("Time", numeric=True, drop_order=1),
+            Column("Evidence", wraps=True),
+        ]
+    )
     for row in checked.checks:
         time = (
             "" if row.seconds is None else f"{row.seconds * 1000:.0f} ms" if row.seconds < 1 else seconds(row.seconds)

@@ -148,8 +148,20 @@ def dsn(
     ctx: typer.Context,
     form: Annotated[
         Literal[
-            "libpq", "django", "sqlalchemy", "asyncpg", "jdbc", "npgsql", "go", "go-pq", "node", "node-postgres",
-            "prisma", "rails", "pdo", "env",
+            "libpq",
+            "django",
+            "sqlalchemy",
+            "asyncpg",
+            "jdbc",
+            "npgsql",
+            "go",
+            "go-pq",
+            "node",
+            "node-postgres",
+            "prisma",
+            "rails",
+            "pdo",
+            "env",
         ],
         typer.Option(
             "--format",
@@ -175,7 +187,7 @@ def dsn(
     ] = None,
     show_password: Annotated[bool, typer.Option("--show-password", help="Include the password.")] = False,
     as_json: JsonOption = False,
-) -> None:  # fmt: skip
+) -> None:
     """Print the connection string for an application.
 
     By default it contains all nodes, and the driver finds the primary. node-postgres, Prisma and lib/pq take only one
@@ -206,11 +218,20 @@ def dsn(
         target, certificate = elsewhere(cluster, target, script)
         text = formats.script(formats.FORMATS[form](target), script, certificate)
     if as_json:
-        print_json({
-            "schema": "haop.dsn/1", "format": form, "dsn": text, "user": target.user, "database": target.database,
-            "hosts": [{"host": host.host, "port": host.port} for host in target.hosts], "read": read, "from": origin,
-            "root_certificate": target.ca, "password": target.password,
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.dsn/1",
+                "format": form,
+                "dsn": text,
+                "user": target.user,
+                "database": target.database,
+                "hosts": [{"host": host.host, "port": host.port} for host in target.hosts],
+                "read": read,
+                "from": origin,
+                "root_certificate": target.ca,
+                "password": target.password,
+            }
+        )
         return
     typer.echo(text)
     for remark in (*_dsn_remarks(target, form, origin), *(_script_remarks(cluster, target) if script else ())):

@@ -150,8 +150,10 @@ def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *,
 def _print_summary(pages: "Pages") -> None:
     from haop.cli.console import OUT
 
-    OUT.print(f"\n{pages.asked} page requests during the drill; {pages.failed} failed, the slowest took "
-              f"{pages.slowest_seconds:.2f} s")  # fmt: skip
+    OUT.print(
+        f"\n{pages.asked} page requests during the drill; {pages.failed} failed, the slowest took "
+        f"{pages.slowest_seconds:.2f} s"
+    )
 
 
 @contextmanager

@@ -131,13 +131,19 @@ def _table(results: "Sequence[Result]") -> "FittedTable":
     from haop.model.text import seconds
 
     table = FittedTable(
-        (Column("Alert"), Column("Told after", numeric=True), Column("Over after", numeric=True),
-         Column("Received by", wraps=True), Column("Verdict", wraps=True))
-    )  # fmt: skip
+        (
+            Column("Alert"),
+            Column("Told after", numeric=True),
+            Column("Over after", numeric=True),
+            Column("Received by", wraps=True),
+            Column("Verdict", wraps=True),
+        )
+    )
     for each in results:
         table.add_row(
-            each.alert, *("–" if took is None else seconds(took) for took in (each.told_seconds, each.over_seconds)),
+            each.alert,
+            *("–" if took is None else seconds(took) for took in (each.told_seconds, each.over_seconds)),
             ", ".join(name for name, received in each.receivers.items() if received) or "nobody",
             ": ".join(filter(None, (str(each.word), each.reason))),
-        )  # fmt: skip
+        )
     return table

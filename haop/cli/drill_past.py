@@ -47,16 +47,29 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     reasons = {name: drill.obstacle(cluster) for name, drill in drills().items()}
     if as_json:
         listed = [
-            {"name": name, "does": drill.does, "rehearses": drill.rehearses, "expects": drill.expects,
-             "available": not reasons[name], "reason": reasons[name]}
+            {
+                "name": name,
+                "does": drill.does,
+                "rehearses": drill.rehearses,
+                "expects": drill.expects,
+                "available": not reasons[name],
+                "reason": reasons[name],
+            }
             for name, drill in drills().items()
-        ]  # fmt: skip
+        ]
         # The values of haop drill failover --fault, with the keys of haop.drill.list/1.
         faults = [
-            {"drill": "failover", "fault": name, "does": drill.does, "rehearses": drill.rehearses,
-             "shows": drill.expects, "available": not reasons[name], "reason": reasons[name]}
+            {
+                "drill": "failover",
+                "fault": name,
+                "does": drill.does,
+                "rehearses": drill.rehearses,
+                "shows": drill.expects,
+                "available": not reasons[name],
+                "reason": reasons[name],
+            }
             for name, drill in ((name, drills()[name]) for name in get_args(Fault))
-        ]  # fmt: skip
+        ]
         console.print_json({"schema": "haop.drill.list/2", "drills": listed, "faults": faults})
     else:
         console.OUT.print(drill_report.catalogue(reasons))

@@ -41,11 +41,17 @@ def report(drill: Report) -> RenderableType:
 
 def series(runs: Series) -> RenderableType:
     """A row for each drill, then p50, p95 and max of each figure, and the worst verdict."""
-    table = FittedTable([
-        Column("Drill", numeric=True), Column("Primary", drop_order=3), Column("Verdict"),
-        Column("Write outage", numeric=True), Column("Read outage", numeric=True, drop_order=2),
-        Column("Redundancy", numeric=True, drop_order=1), Column("Lost", numeric=True),
-    ])  # fmt: skip
+    table = FittedTable(
+        [
+            Column("Drill", numeric=True),
+            Column("Primary", drop_order=3),
+            Column("Verdict"),
+            Column("Write outage", numeric=True),
+            Column("Read outage", numeric=True, drop_order=2),
+            Column("Redundancy", numeric=True, drop_order=1),
+            Column("Lost", numeric=True),
+        ]
+    )
     for number, report in enumerate(runs.reports, 1):
         measured, primaries = report.measured, f"{report.old_primary} → {report.new_primary or 'none'}"
         figures = [seconds(getattr(measured, figure)) for figure in FIGURES]
@@ -91,10 +97,17 @@ def history(reports: Sequence[Report]) -> FittedTable:
     """Past drills. The id is never cut: it is copied into haop drill show."""
     pages = any(report.application for report in reports)
     failed = [Column("Page outage", numeric=True, drop_order=2)] if pages else []
-    table = FittedTable([
-        Column("Id"), Column("When", drop_order=1), Column("Fault", drop_order=3), Column("Verdict"),
-        Column("Write outage", numeric=True), *failed, Column("Lost", numeric=True),
-    ])  # fmt: skip
+    table = FittedTable(
+        [
+            Column("Id"),
+            Column("When", drop_order=1),
+            Column("Fault", drop_order=3),
+            Column("Verdict"),
+            Column("Write outage", numeric=True),
+            *failed,
+            Column("Lost", numeric=True),
+        ]
+    )
     for report in reports:
         measured = report.measured
         table.add_row(
@@ -130,10 +143,14 @@ def rows(found: Sequence[Row]) -> RenderableType:
 
 def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
     """The drills, and why one is not available."""
-    table = FittedTable([
-        Column("Drill"), Column("Effect", wraps=True), Column("Simulates", wraps=True, drop_order=2),
-        Column("Expected", wraps=True, drop_order=1),
-    ])  # fmt: skip
+    table = FittedTable(
+        [
+            Column("Drill"),
+            Column("Effect", wraps=True),
+            Column("Simulates", wraps=True, drop_order=2),
+            Column("Expected", wraps=True, drop_order=1),
+        ]
+    )
     for name, reason in reasons.items():
         drill, style = drills()[name], "dim" if reason else ""
         effect = Text.assemble((drill.does, style), (f"\nnot available: {reason}", "yellow") if reason else "")

@@ -60,9 +60,11 @@ class FittedTable:
         for index in shown:
             column = self.columns[index]
             table.add_column(
-                self._heading(index, broken=broken), justify="right" if column.numeric else "left", overflow="fold",
+                self._heading(index, broken=broken),
+                justify="right" if column.numeric else "left",
+                overflow="fold",
                 no_wrap=fits and not column.wraps,
-            )  # fmt: skip
+            )
         for row in self.rows:
             table.add_row(*(row[index] for index in shown))
         return table

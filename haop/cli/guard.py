@@ -62,15 +62,23 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     events = [*islice(newest, 5)][::-1]
     state, stalled = (guarding.status_of(project, guard), guarding.stalled(project, guard)) if guard else ({}, None)
     if as_json:
-        print_json({
-            "schema": "haop.guard/1", "enabled": project.spec.guard.enabled, "pid": guard.pid if guard else None,
-            "since": guard.since if guard else None, "stalled": stalled, "waits": idle_reason, "sees": state,
-            "priority": asdict(guard.priority) if guard else None,
-            "last": [
-                {"at": e.at.isoformat(), "action": e.action, "outcome": e.outcome, "detail": e.detail} for e in events
-            ],
-            "findings": findings_document(observe(cluster).findings),
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.guard/1",
+                "enabled": project.spec.guard.enabled,
+                "pid": guard.pid if guard else None,
+                "since": guard.since if guard else None,
+                "stalled": stalled,
+                "waits": idle_reason,
+                "sees": state,
+                "priority": asdict(guard.priority) if guard else None,
+                "last": [
+                    {"at": e.at.isoformat(), "action": e.action, "outcome": e.outcome, "detail": e.detail}
+                    for e in events
+                ],
+                "findings": findings_document(observe(cluster).findings),
+            }
+        )
     else:
         blind = guarding.runtime_problem(project, guard) if guard else None
         problems = [] if blind else state.get("trouble", [])  # each of them would repeat that reason

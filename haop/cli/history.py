@@ -53,10 +53,16 @@ def logs(
     lines = merged(cluster, node or [], follow=follow, since=start, level=level)
     for line, times in ((line, 1) for line in lines) if as_json or follow else folded(lines):
         if as_json:
-            console.print_line({
-                "schema": "haop.log/1", "at": line.at.isoformat(timespec="milliseconds"), "node": line.node,
-                "level": line.level, "client": line.client, "message": line.message,
-            })  # fmt: skip
+            console.print_line(
+                {
+                    "schema": "haop.log/1",
+                    "at": line.at.isoformat(timespec="milliseconds"),
+                    "node": line.node,
+                    "level": line.level,
+                    "client": line.client,
+                    "message": line.message,
+                }
+            )
         else:
             console.print_log(line, colours.get(line.node, "bold"), times)
 

@@ -64,9 +64,14 @@ def switchover(
         confirm(f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         waiting = operation.execute(cluster, plan, Steps(), lambda *_: None, force=force)
     if as_json:
-        print_json({
-            "schema": "haop.switchover/1", "done": not dry_run, "old_primary": plan.old, "new_primary": plan.new,
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.switchover/1",
+                "done": not dry_run,
+                "old_primary": plan.old,
+                "new_primary": plan.new,
+            }
+        )
     else:
         for line in (
             [f"plan: {summary}"] if dry_run else [f"{plan.new} is primary, {plan.old} is its standby", *waiting]
@@ -111,11 +116,16 @@ def failover(
         _ask(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         plan = operation.execute(cluster, to, _event_printer(), accept_loss=accept_loss, without=plan.without)
     if as_json:
-        print_json({
-            "schema": "haop.failover/1", "done": not dry_run, "new_primary": plan.node, "fence": plan.fence,
-            "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
-            "salvaged": [_salvage(each) for each in plan.salvaged],
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.failover/1",
+                "done": not dry_run,
+                "new_primary": plan.node,
+                "fence": plan.fence,
+                "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
+                "salvaged": [_salvage(each) for each in plan.salvaged],
+            }
+        )
     else:
         for line in [f"plan: {summary}"] if dry_run else [f"{plan.node} is primary", *_next_steps(plan)]:
             OUT.print(line, soft_wrap=True)
@@ -151,11 +161,17 @@ def _summary(plan: "Promotion") -> str:
 
 def _salvage(salvage: "Salvage") -> dict[str, object]:
     return {
-        "node": salvage.node, "from_lsn": str(salvage.begin), "to_lsn": str(salvage.reached), "bytes": salvage.bytes,
-        "seconds": salvage.seconds, "complete": salvage.complete, "missing_bytes": salvage.missing_bytes,
+        "node": salvage.node,
+        "from_lsn": str(salvage.begin),
+        "to_lsn": str(salvage.reached),
+        "bytes": salvage.bytes,
+        "seconds": salvage.seconds,
+        "complete": salvage.complete,
+        "missing_bytes": salvage.missing_bytes,
         "missing_from_lsn": None if salvage.complete else str(salvage.reached),
-        "missing_to_lsn": None if salvage.complete or not salvage.end else str(salvage.end), "trouble": salvage.trouble,
-    }  # fmt: skip
+        "missing_to_lsn": None if salvage.complete or not salvage.end else str(salvage.end),
+        "trouble": salvage.trouble,
+    }
 
 
 def rejoin(
@@ -188,9 +204,15 @@ def rejoin(
             confirm(f"{plan}. Continue?", assume=yes)
         decision = operation.execute(cluster, node, _event_printer())
     if as_json:
-        print_json({
-            "schema": "haop.rejoin/1", "done": not dry_run, "node": node, "plan": str(plan), "decision": decision,
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.rejoin/1",
+                "done": not dry_run,
+                "node": node,
+                "plan": str(plan),
+                "decision": decision,
+            }
+        )
     else:
         OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
 

@@ -52,8 +52,14 @@ def rebuild(
             ERR.print(f"\nunless it is a standby again, {node} has the data of before: haop status", style="yellow")
             raise
     if as_json:
-        print_json({
-            "schema": "haop.rebuild/1", "done": not dry_run, "node": node, "plan": plan, "decision": decision,
-        })  # fmt: skip
+        print_json(
+            {
+                "schema": "haop.rebuild/1",
+                "done": not dry_run,
+                "node": node,
+                "plan": plan,
+                "decision": decision,
+            }
+        )
     else:
         OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)

@@ -121,7 +121,7 @@ def _contents(made: "Restored") -> list[str]:
         "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
         "unchanged, so today's are used": manifest.reused,
         **{f"not restored: {kind}": names for kind, names in made.left_out.items()},
-    }  # fmt: skip
+    }
     return [f"  {title}: {_listed(names)}" for title, names in lists.items() if names]
 
 

@@ -38,10 +38,14 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     project = load_project(ctx)
     kept, total = discarded_wal.listed(project), discarded_wal.size(project)
     if as_json:
-        console.print_json({
-            "schema": "haop.salvage/1", "bytes": total, "limit_bytes": discarded_wal.LIMIT,
-            "kept": [{**asdict(each), "kept_at": each.kept_at.isoformat()} for each in kept],
-        })  # fmt: skip
+        console.print_json(
+            {
+                "schema": "haop.salvage/1",
+                "bytes": total,
+                "limit_bytes": discarded_wal.LIMIT,
+                "kept": [{**asdict(each), "kept_at": each.kept_at.isoformat()} for each in kept],
+            }
+        )
         return
     for each in kept:
         console.OUT.print(_description(each), soft_wrap=True)

@@ -75,10 +75,17 @@ def init(
     from haop.operations.initialise import Wishes, initialise
 
     wishes = Wishes(
-        name=name, nodes=nodes, postgres=postgres, runtime=runtime, engine=engine, durability=durability,
-        database=database, first_port=first_port, bindir=str(pg_bindir.resolve()) if pg_bindir else None,
+        name=name,
+        nodes=nodes,
+        postgres=postgres,
+        runtime=runtime,
+        engine=engine,
+        durability=durability,
+        database=database,
+        first_port=first_port,
+        bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         hosts=tuple(host or ()),
-    )  # fmt: skip
+    )
     where = (folder(ctx) / directory).resolve()
     become_owner(where)
     result = initialise(where, wishes)
@@ -157,10 +164,16 @@ def warn_of_git(project: "Project") -> None:
 
     if project.repository:
         content = "passwords, certificates" + (" and all databases" if project.spec.runtime == "local" else "")
-        ERR.print(f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})",
-                  style="yellow", soft_wrap=True)  # fmt: skip
-        ERR.print("  hint: use git clean -fdx -e .env -e .haop; or move both out of the repository "
-                  "(docs/getting-started.md)", style="dim", soft_wrap=True)  # fmt: skip
+        ERR.print(
+            f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})",
+            style="yellow",
+            soft_wrap=True,
+        )
+        ERR.print(
+            "  hint: use git clean -fdx -e .env -e .haop; or move both out of the repository (docs/getting-started.md)",
+            style="dim",
+            soft_wrap=True,
+        )
 
 
 def _next(directory: Path) -> str:

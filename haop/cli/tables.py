@@ -82,9 +82,12 @@ def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
     observed, word = assessment.status, assessment.health
     verb = " is " if word in HEALTH_STYLES else " has "
     line = Text.assemble(
-        (spec.name, "bold"), verb, (str(word), HEALTH_STYLES.get(word, "bold red")), " · ",
+        (spec.name, "bold"),
+        verb,
+        (str(word), HEALTH_STYLES.get(word, "bold red")),
+        " · ",
         f"PostgreSQL {_version(assessment, spec)} · {spec.engine} · {spec.runtime} · {spec.durability}",
-    )  # fmt: skip
+    )
     if primary := observed.primary:
         since = primary.server.primary_since
         line.append(f" · primary {primary.name}" + (f" for {elapsed(since, observed.at)}" if since else ""))
@@ -113,11 +116,19 @@ def _version(assessment: Assessment, spec: ClusterSpec) -> str:
 
 
 def _nodes(spec: ClusterSpec, assessment: Assessment) -> FittedTable:
-    table = FittedTable([
-        Column("Node"), Column("Endpoint"), Column("Role"), Column("State"), Column("TL", numeric=True, drop_order=3),
-        Column("LSN", numeric=True, drop_order=1), Column("Lag", numeric=True, drop_order=5),
-        Column("Sync", drop_order=4), Column("Slot", numeric=True, drop_order=2),
-    ])  # fmt: skip
+    table = FittedTable(
+        [
+            Column("Node"),
+            Column("Endpoint"),
+            Column("Role"),
+            Column("State"),
+            Column("TL", numeric=True, drop_order=3),
+            Column("LSN", numeric=True, drop_order=1),
+            Column("Lag", numeric=True, drop_order=5),
+            Column("Sync", drop_order=4),
+            Column("Slot", numeric=True, drop_order=2),
+        ]
+    )
     for index, node in enumerate(assessment.status.nodes):
         table.add_row(Text(node.name, NODE_COLOURS[index]), str(node.endpoint), *_row(spec, assessment, node))
     return table

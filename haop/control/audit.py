@@ -17,9 +17,14 @@ class Outcome:
 
 
 def record(
-    project: Project, action: str, detail: str, *, outcome: str = "done", node: str | None = None,
+    project: Project,
+    action: str,
+    detail: str,
+    *,
+    outcome: str = "done",
+    node: str | None = None,
     clock: Clock = SYSTEM_CLOCK,
-) -> None:  # fmt: skip
+) -> None:
     """Write an audit line for one step of an operation, whose later steps may fail."""
     project.record(action, outcome, at=clock.now(), node=node, detail=detail)
     shared_events.share(project)
@@ -55,7 +60,11 @@ def audited(
             # If the disk is full, the operator must see the operation's own error.
             with suppress(OSError) if outcome.word != "done" else nullcontext():
                 project.record(
-                    action, outcome.word, at=clock.now(), node=node,
-                    duration_seconds=clock.monotonic() - begun, detail=outcome.detail,
-                )  # fmt: skip
+                    action,
+                    outcome.word,
+                    at=clock.now(),
+                    node=node,
+                    duration_seconds=clock.monotonic() - begun,
+                    detail=outcome.detail,
+                )
                 shared_events.share(project)

@@ -111,9 +111,12 @@ def _acquire(project: Project, command: str) -> ExitStack:
             return opened.pop_all() if acquired else None
 
     return wait_until(
-        attempt, deadline=_WAIT_SECONDS, pause=0.05, waiting_for="the guard to finish its current act",
+        attempt,
+        deadline=_WAIT_SECONDS,
+        pause=0.05,
+        waiting_for="the guard to finish its current act",
         hint="haop guard status",
-    )  # fmt: skip
+    )
 
 
 @contextmanager
@@ -127,9 +130,10 @@ def await_promotion_allowed(project: Project) -> None:
     """For the guard, after the fence: wait while a running drill holds the promotion, for some seconds at most."""
     with suppress(DeadlineExceeded):
         wait_until(
-            lambda: not kernel_lock.holder(_promotion_file(project)), deadline=_PROMOTION_SECONDS,
+            lambda: not kernel_lock.holder(_promotion_file(project)),
+            deadline=_PROMOTION_SECONDS,
             waiting_for="the drill to allow the promotion",
-        )  # fmt: skip
+        )
 
 
 def reason(project: Project) -> str | None:
@@ -144,10 +148,13 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
     """Pause the guard for so many seconds; None: indefinitely."""
     now = moment()
     made = Pause(
-        why=why, actor=actor(), at=now.wall.isoformat(timespec="seconds"), boot=now.boot,
+        why=why,
+        actor=actor(),
+        at=now.wall.isoformat(timespec="seconds"),
+        boot=now.boot,
         until=None if seconds is None else (now.wall + timedelta(seconds=seconds)).isoformat(timespec="seconds"),
         seconds=now.seconds + (seconds or 0.0),
-    )  # fmt: skip
+    )
     state_file.replace(_pause_file(project), json.dumps(asdict(made)))
     return made
 

@@ -90,10 +90,15 @@ def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[Guar
     """
     now = moment()
     record = {
-        "since": now.wall.isoformat(timespec="seconds"), "runs_with": _digest(project),
-        "boot": now.boot, "began": now.seconds, "priority": asdict(priority),
-        "version": haop.__version__, "package": str(_PACKAGE), "modified": _modified(),
-    }  # fmt: skip
+        "since": now.wall.isoformat(timespec="seconds"),
+        "runs_with": _digest(project),
+        "boot": now.boot,
+        "began": now.seconds,
+        "priority": asdict(priority),
+        "version": haop.__version__,
+        "package": str(_PACKAGE),
+        "modified": _modified(),
+    }
     lock = GuardLock(project, record)
     if not lock.acquire():
         other = running_guard(project)
@@ -114,11 +119,17 @@ def running_guard(project: Project) -> GuardProcess | None:
     if not record or "since" not in record:
         return None
     return GuardProcess(
-        pid=record["pid"], process=record.get("process"), since=str(record["since"]),
-        runs_with=str(record.get("runs_with")), boot=str(record.get("boot")), began=float(record.get("began") or 0.0),
-        priority=Priority.parse(record.get("priority")), version=str(record.get("version") or ""),
-        package=str(record.get("package") or ""), modified=int(record.get("modified") or 0),
-    )  # fmt: skip
+        pid=record["pid"],
+        process=record.get("process"),
+        since=str(record["since"]),
+        runs_with=str(record.get("runs_with")),
+        boot=str(record.get("boot")),
+        began=float(record.get("began") or 0.0),
+        priority=Priority.parse(record.get("priority")),
+        version=str(record.get("version") or ""),
+        package=str(record.get("package") or ""),
+        modified=int(record.get("modified") or 0),
+    )
 
 
 def write_status(project: Project, status: Mapping[str, Any]) -> None:
@@ -129,9 +140,12 @@ def write_status(project: Project, status: Mapping[str, Any]) -> None:
     """
     now = moment()
     document = {
-        "at": now.wall.isoformat(timespec="milliseconds"), "pid": os.getpid(), "boot": now.boot, "beat": now.seconds,
+        "at": now.wall.isoformat(timespec="milliseconds"),
+        "pid": os.getpid(),
+        "boot": now.boot,
+        "beat": now.seconds,
         **status,
-    }  # fmt: skip
+    }
     state_file.write(_status_file(project), json.dumps(document), durable=False)
 
 
@@ -233,9 +247,12 @@ def stop(project: Project) -> GuardProcess | None:
         processes.signal_to(pid, process, signal.SIGTERM)
         processes.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(
-            partial(processes.is_over, pid, process), deadline=_END_SECONDS, pause=0.02,
-            waiting_for=f"the guard (process {pid}) to end", hint=f"see {log(project)}; last resort: kill -9 {pid}",
-        )  # fmt: skip
+            partial(processes.is_over, pid, process),
+            deadline=_END_SECONDS,
+            pause=0.02,
+            waiting_for=f"the guard (process {pid}) to end",
+            hint=f"see {log(project)}; last resort: kill -9 {pid}",
+        )
     return running
 
 

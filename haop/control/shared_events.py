@@ -27,11 +27,12 @@ def share(project: Project) -> None:
 
     documents = {
         f"{_stamp(event.at)} {event.action} {event.outcome}": {
-            "at": _stamp(event.at), "actor": f"{event.actor}@{platform.node()}",
+            "at": _stamp(event.at),
+            "actor": f"{event.actor}@{platform.node()}",
             **{name: getattr(event, name) for name in _SHARED},
         }
         for event in islice(project.newest_events(), _REPEATED)
-    }  # fmt: skip
+    }
     oldest = _stamp(SYSTEM_CLOCK.now() - _KEPT)
     with suppress(ConnectionFailed):
         journal.add(maintenance.members(project.spec), project.tls, _folder(project), documents, oldest)
@@ -75,9 +76,13 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> I
             at = datetime.fromisoformat(when).astimezone(UTC)
             is_failover = node != former and not any(begin <= at <= end for begin, end in spans)
             yield Event(
-                at=at, actor="patroni", action="failover" if is_failover else "promotion", outcome="done", node=node,
+                at=at,
+                actor="patroni",
+                action="failover" if is_failover else "promotion",
+                outcome="done",
+                node=node,
                 detail=f"timeline {timeline} ended at {Lsn(position)}",
-            )  # fmt: skip
+            )
         former = node
 
 

@@ -23,8 +23,12 @@ __all__ = ["DatabaseFailoverRouter", "HealthCheckMiddleware", "databases", "from
            "reads_from_replica", "task", "use_replica"]  # fmt: skip
 
 # Modules that need Django's settings are imported later: settings.py imports this package.
-_LAZY = {"DatabaseFailoverRouter": "routers", "HealthCheckMiddleware": "middleware", "from_replica": "reading",
-         "is_outage": "outages"}  # fmt: skip
+_LAZY = {
+    "DatabaseFailoverRouter": "routers",
+    "HealthCheckMiddleware": "middleware",
+    "from_replica": "reading",
+    "is_outage": "outages",
+}
 
 
 def __getattr__(name: str) -> object:

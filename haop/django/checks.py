@@ -19,34 +19,57 @@ def check_settings(app_configs: Any, **_: Any) -> list[CheckMessage]:  # noqa: A
     default = settings.DATABASES.get(DEFAULT, {})
     options = default.get("OPTIONS", {})
     if MISSING in options:
-        return [Warning(f"The database address is unknown: {options[MISSING]}.",
-                        hint="Set DATABASE_URL (`haop dsn` prints it), or name the folder of haop.toml: "
-                             "databases(\"/srv/shop\").", id="haop.W007")]  # fmt: skip
+        return [
+            Warning(
+                f"The database address is unknown: {options[MISSING]}.",
+                hint="Set DATABASE_URL (`haop dsn` prints it), or name the folder of haop.toml: "
+                'databases("/srv/shop").',
+                id="haop.W007",
+            )
+        ]
     if not _is_ours(DEFAULT) and "target_session_attrs" not in options:
-        return [Info(f"DATABASES['default'] is not a cluster (ENGINE {default.get('ENGINE')}): the kit is inactive.",
-                     id="haop.I001")]  # fmt: skip
+        return [
+            Info(
+                f"DATABASES['default'] is not a cluster (ENGINE {default.get('ENGINE')}): the kit is inactive.",
+                id="haop.I001",
+            )
+        ]
     problems: list[CheckMessage] = []
     for alias, wants in ((DEFAULT, READ_WRITE), (REPLICA, PREFER_STANDBY)):
         problems += _check_alias(alias, wants)
     if MIDDLEWARE not in settings.MIDDLEWARE:
-        problems.append(Warning(f"{MIDDLEWARE} is not in MIDDLEWARE: writes during an outage return 500, not 503.",
-                                hint=f'Set MIDDLEWARE = ["{MIDDLEWARE}", *MIDDLEWARE].', id="haop.W001"))  # fmt: skip
+        problems.append(
+            Warning(
+                f"{MIDDLEWARE} is not in MIDDLEWARE: writes during an outage return 500, not 503.",
+                hint=f'Set MIDDLEWARE = ["{MIDDLEWARE}", *MIDDLEWARE].',
+                id="haop.W001",
+            )
+        )
     elif settings.MIDDLEWARE[0] != MIDDLEWARE:
-        problems.append(Warning(f"{MIDDLEWARE} is not first in MIDDLEWARE: an outage in a middleware before it returns "
-                                "500, not 503.",
-                                hint="Move it to the first position.", id="haop.W002"))  # fmt: skip
+        problems.append(
+            Warning(
+                f"{MIDDLEWARE} is not first in MIDDLEWARE: an outage in a middleware before it returns 500, not 503.",
+                hint="Move it to the first position.",
+                id="haop.W002",
+            )
+        )
     return problems
 
 
 def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
     if alias not in settings.DATABASES:
-        return [Error(f"DATABASES has no alias '{alias}'.", hint="Set DATABASES = haop.django.databases().",
-                      id="haop.E001")]  # fmt: skip
+        return [
+            Error(f"DATABASES has no alias '{alias}'.", hint="Set DATABASES = haop.django.databases().", id="haop.E001")
+        ]
     database = settings.DATABASES[alias]
     if not _is_ours(alias):
-        return [Error(f"DATABASES['{alias}'] has the ENGINE {database['ENGINE']}, which does not follow a failover.",
-                      hint=f"Set ENGINE = {ENGINE!r}, or DATABASES = haop.django.databases().",
-                      id="haop.E002")]  # fmt: skip
+        return [
+            Error(
+                f"DATABASES['{alias}'] has the ENGINE {database['ENGINE']}, which does not follow a failover.",
+                hint=f"Set ENGINE = {ENGINE!r}, or DATABASES = haop.django.databases().",
+                id="haop.E002",
+            )
+        ]
     if _under_test(alias):
         return []
     problems: list[CheckMessage] = []
@@ -54,22 +77,40 @@ def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
     if (asked := options.get("target_session_attrs")) == ANY and "," not in str(database.get("HOST", "")):
         return _check_pooled(alias, database)
     if asked != wants:
-        problems.append(Error(f"DATABASES['{alias}'] has target_session_attrs {asked!r} instead of {wants!r}.",
-                              hint="Remove it from OPTIONS and from the URL: haop.django.databases() sets it.",
-                              id="haop.E003"))  # fmt: skip
+        problems.append(
+            Error(
+                f"DATABASES['{alias}'] has target_session_attrs {asked!r} instead of {wants!r}.",
+                hint="Remove it from OPTIONS and from the URL: haop.django.databases() sets it.",
+                id="haop.E003",
+            )
+        )
     if "," not in str(database.get("HOST", "")):
-        problems.append(Warning(f"DATABASES['{alias}'] has only one host: the application cannot follow a failover.",
-                                hint="Use the URL that `haop dsn` prints: it contains all nodes.",
-                                id="haop.W003"))  # fmt: skip
+        problems.append(
+            Warning(
+                f"DATABASES['{alias}'] has only one host: the application cannot follow a failover.",
+                hint="Use the URL that `haop dsn` prints: it contains all nodes.",
+                id="haop.W003",
+            )
+        )
     if not {"require_auth", "channel_binding"} & options.keys() and not _is_verified(database):
-        problems.append(Warning(f"DATABASES['{alias}'] does not authenticate the server: another program on its port "
-                                "could get the password in clear text.",
-                                hint="Use libpq 16 or newer (psycopg[binary] contains one), and set require_auth in "
-                                     "OPTIONS, as `haop dsn --format django` prints it.", id="haop.W006"))  # fmt: skip
+        problems.append(
+            Warning(
+                f"DATABASES['{alias}'] does not authenticate the server: another program on its port "
+                "could get the password in clear text.",
+                hint="Use libpq 16 or newer (psycopg[binary] contains one), and set require_auth in "
+                "OPTIONS, as `haop dsn --format django` prints it.",
+                id="haop.W006",
+            )
+        )
     if alias == DEFAULT and database.get("ATOMIC_REQUESTS"):
-        problems.append(Warning("ATOMIC_REQUESTS begins a transaction on the primary for each page: without a primary, "
-                                "no page can be read.", hint="Set it to False, and use atomic() in views that write.",
-                                id="haop.W004"))  # fmt: skip
+        problems.append(
+            Warning(
+                "ATOMIC_REQUESTS begins a transaction on the primary for each page: without a primary, "
+                "no page can be read.",
+                hint="Set it to False, and use atomic() in views that write.",
+                id="haop.W004",
+            )
+        )
     return problems
 
 
@@ -77,11 +118,21 @@ def _check_pooled(alias: str, database: Any) -> list[CheckMessage]:
     """Through PgBouncer each transaction may have another session."""
     problems: list[CheckMessage] = []
     if not database.get("DISABLE_SERVER_SIDE_CURSORS"):
-        problems.append(Error(f"DATABASES['{alias}'] uses a pooler, where QuerySet.iterator() loses its cursor.",
-                              hint="Set DISABLE_SERVER_SIDE_CURSORS = True.", id="haop.E005"))  # fmt: skip
+        problems.append(
+            Error(
+                f"DATABASES['{alias}'] uses a pooler, where QuerySet.iterator() loses its cursor.",
+                hint="Set DISABLE_SERVER_SIDE_CURSORS = True.",
+                id="haop.E005",
+            )
+        )
     if database.get("OPTIONS", {}).get("pool"):
-        problems.append(Warning(f"DATABASES['{alias}'] has two pools: PgBouncer, and that of Django.",
-                                hint="Remove pool=True.", id="haop.W008"))  # fmt: skip
+        problems.append(
+            Warning(
+                f"DATABASES['{alias}'] has two pools: PgBouncer, and that of Django.",
+                hint="Remove pool=True.",
+                id="haop.W008",
+            )
+        )
     return problems
 
 
@@ -117,10 +168,19 @@ def _check_server(alias: str) -> list[CheckMessage]:
             cursor.execute("SELECT pg_is_in_recovery()")
             standby = bool(cursor.fetchone()[0])
     except DatabaseProblem as error:
-        return [Error(f"Cannot connect to '{alias}': {str(error).splitlines()[0]}",
-                      hint="Check DATABASE_URL and its password; for the state of the database: haop status",
-                      id="haop.E004")]  # fmt: skip
+        return [
+            Error(
+                f"Cannot connect to '{alias}': {str(error).splitlines()[0]}",
+                hint="Check DATABASE_URL and its password; for the state of the database: haop status",
+                id="haop.E004",
+            )
+        ]
     if alias == REPLICA and not standby:
-        return [Warning("'replica' is connected to the primary, because no standby accepts connections.",
-                        hint="See why: haop status", id="haop.W005")]  # fmt: skip
+        return [
+            Warning(
+                "'replica' is connected to the primary, because no standby accepts connections.",
+                hint="See why: haop status",
+                id="haop.W005",
+            )
+        ]
     return []

@@ -19,9 +19,13 @@ MISSING = "haop_missing"  # in OPTIONS if no database address was found: the rea
 _SQLITE = "sqlite:"
 # A dead server is noticed after 5 s of silence and three unanswered probes; after 10 s if sent data is unacknowledged.
 _OPTIONS: Mapping[str, Any] = {
-    "connect_timeout": 2, "keepalives_idle": 5, "keepalives_interval": 2, "keepalives_count": 3,
-    "tcp_user_timeout": 10_000, "gssencmode": "disable",
-}  # fmt: skip
+    "connect_timeout": 2,
+    "keepalives_idle": 5,
+    "keepalives_interval": 2,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 10_000,
+    "gssencmode": "disable",
+}
 
 
 def databases(folder: str | Path | None = None, *, pool: bool | Mapping[str, Any] = False, **settings: Any) -> Any:
@@ -135,8 +139,11 @@ def _from_project(folder: str | Path | None) -> dict[str, Any]:
     return {
         "host": ",".join("127.0.0.1" for _ in spec.nodes),
         "port": ",".join(str(node.port) for node in spec.nodes),
-        "dbname": spec.database, "user": spec.owner, "password": _password(root / ".env"), **authentication,
-    }  # fmt: skip
+        "dbname": spec.database,
+        "user": spec.owner,
+        "password": _password(root / ".env"),
+        **authentication,
+    }
 
 
 def _project_folder(folder: Path | None) -> Path | None:

@@ -78,9 +78,10 @@ class Health:
             return self.servers
         return tuple(
             replace(server, lag_bytes=max(0, max(primary) - server.position))
-            if server.role == STANDBY and server.position is not None else server
+            if server.role == STANDBY and server.position is not None
+            else server
             for server in self.servers
-        )  # fmt: skip
+        )
 
 
 def _connected(connected: bool) -> str:  # noqa: FBT001 - its only argument

@@ -90,18 +90,24 @@ class HealthCheckMiddleware(MiddlewareMixin):
         elif position != _position_in_cookie(request):
             secure = request.is_secure() or settings.SESSION_COOKIE_SECURE
             response.set_signed_cookie(
-                _COOKIE, position, salt=_SALT, max_age=_COOKIE_SECONDS, httponly=True, secure=secure,
+                _COOKIE,
+                position,
+                salt=_SALT,
+                max_age=_COOKIE_SECONDS,
+                httponly=True,
+                secure=secure,
                 **_cookie_options(),
-            )  # fmt: skip
+            )
         return response
 
 
 def _cookie_options() -> dict[str, Any]:
     """The same domain and path as the session's cookie."""
     return {
-        "domain": settings.SESSION_COOKIE_DOMAIN, "path": settings.SESSION_COOKIE_PATH,
+        "domain": settings.SESSION_COOKIE_DOMAIN,
+        "path": settings.SESSION_COOKIE_PATH,
         "samesite": settings.SESSION_COOKIE_SAMESITE,
-    }  # fmt: skip
+    }
 
 
 def _is_down(alias: str) -> bool:

@@ -26,8 +26,12 @@ Opener = Callable[[Mapping[str, str]], T]
 READ_WRITE, PREFER_STANDBY, ANY = "read-write", "prefer-standby", "any"
 _CALM_SECONDS = 10.0  # without a refused connection: then the problem is over
 # libpq's messages for a server with another role than the wanted one (fe-connect.c).
-_WRONG_ROLE = ("session is read-only", "session is not read-only", "server is in hot standby mode",
-               "server is not in hot standby mode")  # fmt: skip
+_WRONG_ROLE = (
+    "session is read-only",
+    "session is not read-only",
+    "server is in hot standby mode",
+    "server is not in hot standby mode",
+)
 
 
 @dataclass(frozen=True, slots=True)

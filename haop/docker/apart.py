@@ -17,9 +17,16 @@ _MEMORY = 2**28  # shared, for PostgreSQL
 
 
 def run_apart(
-    containers: Containers, image: str, argv: Sequence[str], say: Callable[[str], None], *,
-    environment: Mapping[str, str], folders: Mapping[str, str], beside: str | None, capabilities: Sequence[str],
-) -> Generator[bytes, None, None]:  # fmt: skip
+    containers: Containers,
+    image: str,
+    argv: Sequence[str],
+    say: Callable[[str], None],
+    *,
+    environment: Mapping[str, str],
+    folders: Mapping[str, str],
+    beside: str | None,
+    capabilities: Sequence[str],
+) -> Generator[bytes, None, None]:
     """Yield what the program prints, as it comes. The container ends with this, and its own data with it.
 
     Args:
@@ -40,14 +47,25 @@ def run_apart(
     with translated(f"run {argv[0]} in a temporary container"):
         _remove_leftover(containers, name)
         settings = client.create_host_config(
-            binds=[f"{source}:{target}:ro" for source, target in folders.items()], network_mode="none",
-            volumes_from=[containers.id(beside)] if beside else None, cap_drop=["ALL"], cap_add=[*capabilities],
-            security_opt=["no-new-privileges:true"], shm_size=_MEMORY, log_config=LogConfig(type="none"),
-        )  # fmt: skip
+            binds=[f"{source}:{target}:ro" for source, target in folders.items()],
+            network_mode="none",
+            volumes_from=[containers.id(beside)] if beside else None,
+            cap_drop=["ALL"],
+            cap_add=[*capabilities],
+            security_opt=["no-new-privileges:true"],
+            shm_size=_MEMORY,
+            log_config=LogConfig(type="none"),
+        )
         made = client.create_container(
-            image, [*argv[1:]], name=name, entrypoint=[argv[0]], environment=dict(environment), host_config=settings,
-            labels={IDENTITY: containers.identity or ""}, stdin_open=True,  # its input ends with this process
-        )["Id"]  # fmt: skip
+            image,
+            [*argv[1:]],
+            name=name,
+            entrypoint=[argv[0]],
+            environment=dict(environment),
+            host_config=settings,
+            labels={IDENTITY: containers.identity or ""},
+            stdin_open=True,  # its input ends with this process
+        )["Id"]
         try:
             for stream, piece in _started(containers, made):
                 if stream == 1:

@@ -85,9 +85,12 @@ def _archive(containers: Contents, service: str, path: PurePosixPath) -> Iterato
     with translated(f"read {path} in {service}"):
         # Compression would cost more time than it saves: both ends are on this machine.
         answer = client.get(
-            url, params={"path": str(path)}, headers={"Accept-Encoding": "identity"}, stream=True,
+            url,
+            params={"path": str(path)},
+            headers={"Accept-Encoding": "identity"},
+            stream=True,
             timeout=client.timeout,
-        )  # fmt: skip
+        )
         with closing(answer):
             if answer.status_code == HTTPStatus.NOT_FOUND:
                 yield None

@@ -95,9 +95,12 @@ class Containers(Contents):
                 for container in running:
                     self._kill(container["Id"])
         wait_until(
-            lambda: not (own and first and kernel.is_of(first, own)), deadline=_END_SECONDS, clock=self.clock,
-            waiting_for=f"process {first} of {service} to end, which Docker reports as ended", hint=hint,
-        )  # fmt: skip
+            lambda: not (own and first and kernel.is_of(first, own)),
+            deadline=_END_SECONDS,
+            clock=self.clock,
+            waiting_for=f"process {first} of {service} to end, which Docker reports as ended",
+            hint=hint,
+        )
 
     def has_lost_its_first_process(self, service: str) -> bool:
         """Whether the process that it had at the last inspection has ended. It may have another by now."""
@@ -222,9 +225,12 @@ class Containers(Contents):
         """The lines of a container's log; with `last`, only that many from the end."""
         with translated(f"read the log of {service}"):
             stream = self.client.logs(
-                self.id(service), stream=True, follow=follow, since=None if since is None else since.timestamp(),
+                self.id(service),
+                stream=True,
+                follow=follow,
+                since=None if since is None else since.timestamp(),
                 tail="all" if last is None else last,
-            )  # fmt: skip
+            )
             rest = b""
             for chunk in stream:
                 *lines, rest = (rest + chunk).split(b"\n")

@@ -66,6 +66,8 @@ def run_inside(
     # Docker may send the last output a moment before it knows the exit code.
     ended = wait_until(
         lambda: None if (state := client.exec_inspect(made))["Running"] else state,
-        deadline=client.timeout, pause=0.02, waiting_for=f"{argv[0]} to finish",
-    )  # fmt: skip
+        deadline=client.timeout,
+        pause=0.02,
+        waiting_for=f"{argv[0]} to finish",
+    )
     return Ended(ended["ExitCode"], output[1].decode(errors="replace"), output[2].decode(errors="replace"))

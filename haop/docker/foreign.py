@@ -226,9 +226,13 @@ class Foreign:
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
         with translated(f"move the data in {taken.volume}"):
             helper = self._client.create_container(
-                image, ["-c", script], entrypoint=["sh"], user="root", environment=variables,
+                image,
+                ["-c", script],
+                entrypoint=["sh"],
+                user="root",
+                environment=variables,
                 host_config=self._client.create_host_config(binds=[f"{taken.volume}:/volume"], network_mode="none"),
-            )["Id"]  # fmt: skip
+            )["Id"]
             try:
                 self._client.start(helper)
                 code = self._client.wait(helper, timeout=_STOP_SECONDS)["StatusCode"]

@@ -34,18 +34,28 @@ def run(
     end(containers, name)
     client, project = containers.client, containers.project
     labels = {
-        "com.docker.compose.project": project, "com.docker.compose.service": name, "com.docker.compose.oneoff": "False",
+        "com.docker.compose.project": project,
+        "com.docker.compose.service": name,
+        "com.docker.compose.oneoff": "False",
         IDENTITY: containers.identity or "",
-    }  # fmt: skip
+    }
     with translated(f"run {name}"):
         host = client.create_host_config(
-            network_mode="host", cap_drop=["ALL"], cap_add=[*capabilities], binds=[f"{socket}:{SOCKET}"],
+            network_mode="host",
+            cap_drop=["ALL"],
+            cap_add=[*capabilities],
+            binds=[f"{socket}:{SOCKET}"],
             restart_policy={"Name": "unless-stopped"},
-        )  # fmt: skip
+        )
         made = client.create_container(
-            image, name=f"{project}-{name}-1", entrypoint=[argv[0]], command=[*argv[1:]], user="0", labels=labels,
+            image,
+            name=f"{project}-{name}-1",
+            entrypoint=[argv[0]],
+            command=[*argv[1:]],
+            user="0",
+            labels=labels,
             host_config=host,
-        )["Id"]  # fmt: skip
+        )["Id"]
         client.start(made)
 
         def begun() -> bool:

@@ -84,9 +84,13 @@ class Lookup:
             return False
 
         wait_until(
-            gone, deadline=_REMOVAL_SECONDS, pause=0.02, waiting_for=f"the container of {service} to be removed",
-            hint="Docker has not finished the removal: docker ps -a, then docker rm", clock=self.clock,
-        )  # fmt: skip
+            gone,
+            deadline=_REMOVAL_SECONDS,
+            pause=0.02,
+            waiting_for=f"the container of {service} to be removed",
+            hint="Docker has not finished the removal: docker ps -a, then docker rm",
+            clock=self.clock,
+        )
         self._ids.pop(service, None)
 
     def id(self, service: str) -> str:

@@ -47,9 +47,11 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
 
     try:
         container = examination.container(
-            disks.containers_beside(cluster, service), service, passwords=passwords(cluster.secrets),
+            disks.containers_beside(cluster, service),
+            service,
+            passwords=passwords(cluster.secrets),
             wanted_hash=hashes.get(service),
-        )  # fmt: skip
+        )
     except HaopError as problem:
         return Gap(f"{service}: {problem.message}")
     return container or Gap(f"{service} has no container")

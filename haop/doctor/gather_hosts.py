@@ -88,11 +88,12 @@ def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
         try:
             others = {
                 f"{name}:{port}": (host.address, port)
-                for host in places.hosts if host.name != spec.host_of(node)
+                for host in places.hosts
+                if host.name != spec.host_of(node)
                 for name, ports in ports_on(host, places, spec.nodes).items()
                 if runtime.state(name).state is State.RUNNING
                 for port in ports
-            }  # fmt: skip
+            }
             return examination.outlook(disks.containers_beside(cluster, node), node, others)
         except HaopError as problem:
             return Gap(f"{node}: {problem.message}")

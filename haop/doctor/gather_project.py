@@ -51,9 +51,13 @@ def examine(
 def passwords(secrets: Secrets) -> tuple[str, ...]:
     """The passwords that are long enough not to be an ordinary word."""
     candidates = (
-        secrets.postgres_password, secrets.database_password, secrets.replication_password, secrets.rewind_password,
-        secrets.monitor_password, *(secrets.values.get(key, "") for kind in KINDS for key in kind.keys),
-    )  # fmt: skip
+        secrets.postgres_password,
+        secrets.database_password,
+        secrets.replication_password,
+        secrets.rewind_password,
+        secrets.monitor_password,
+        *(secrets.values.get(key, "") for kind in KINDS for key in kind.keys),
+    )
     return tuple(password for password in candidates if len(password) >= 8)
 
 

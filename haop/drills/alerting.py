@@ -85,8 +85,9 @@ def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) ->
     name, alerts, begun = provocation.name, (provocation.alert, *provocation.also), SYSTEM_CLOCK.now()
     with (
         progress.step(f"{name}: {provocation.does}; wait for the message"),
-        prometheus.drilled(cluster, name, *alerts), _broken(cluster, provocation),
-    ):  # fmt: skip
+        prometheus.drilled(cluster, name, *alerts),
+        _broken(cluster, provocation),
+    ):
         told = _await(cluster, provocation.alert, "firing", begun, _deadline(cluster, provocation))
         if not told:
             return _untold(cluster, provocation)
@@ -96,10 +97,12 @@ def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) ->
     elif missed := [receiver for receiver, received in told.receivers.items() if not received]:
         reason = f"{', '.join(missed)} did not accept the message: check {ADDRESSES} in .env, then haop up"
     result = Result(
-        alert=name, word=Word.MISSED if reason else Word.PASSED, reason=reason,
+        alert=name,
+        word=Word.MISSED if reason else Word.PASSED,
+        reason=reason,
         told_seconds=(told.at - begun).total_seconds() if any(told.receivers.values()) else None,
         receivers=told.receivers,
-    )  # fmt: skip
+    )
     if reason or provocation.lasts:
         return result
     with progress.step(f"{name}: wait for the message that it is over"), prometheus.drilled(cluster, "over", *alerts):
@@ -132,9 +135,11 @@ def _await(cluster: Cluster, alert: str, status: str, since: datetime, seconds: 
     """The first message: whoever refuses it in a drill would have missed a real one."""
     with suppress(DeadlineExceeded):
         return wait_until(
-            lambda: next(_messages(cluster, alert, status, since), None), deadline=seconds, pause=0.5,
+            lambda: next(_messages(cluster, alert, status, since), None),
+            deadline=seconds,
+            pause=0.5,
             waiting_for="the message",
-        )  # fmt: skip
+        )
     return None
 
 

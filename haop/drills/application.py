@@ -10,11 +10,14 @@ from haop.drills.ledger import Ledger, Page
 _LAG_SECONDS = 1.0
 _CAUSES = {
     "it cannot resolve the host name of a node (DNS)": (
-        "could not translate host name", "name or service not known", "getaddrinfo", "failed to resolve host",
+        "could not translate host name",
+        "name or service not known",
+        "getaddrinfo",
+        "failed to resolve host",
     ),
     "its connection pool has no working connection": ("pooltimeout", "queuepool", "couldn't get a connection"),
     "its connections stay on a read-only node (25006)": ("25006", "read-only transaction", "read only sql"),
-}  # fmt: skip
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,8 +11,10 @@ from haop.drills.ledger import Ledger, Outcome
 from haop.drills.transactions import lists_of
 
 _TYPES: Mapping[Outcome, str] = {
-    Outcome.ACKNOWLEDGED: "ok", Outcome.REFUSED: "fail", Outcome.INDETERMINATE: "info",
-}  # fmt: skip
+    Outcome.ACKNOWLEDGED: "ok",
+    Outcome.REFUSED: "fail",
+    Outcome.INDETERMINATE: "info",
+}
 
 
 def history(ledger: Ledger) -> Iterator[str]:

@@ -26,9 +26,11 @@ def junit(runs: Suite) -> str:
     ]
     words = [report.verdict.word for _, report in reports]
     counts = {
-        "tests": len(reports) + len(missing) + len(runs.unavailable), "failures": words.count(Word.MISSED),
-        "errors": words.count(Word.INCONCLUSIVE) + len(missing), "skipped": len(runs.unavailable),
-    }  # fmt: skip
+        "tests": len(reports) + len(missing) + len(runs.unavailable),
+        "failures": words.count(Word.MISSED),
+        "errors": words.count(Word.INCONCLUSIVE) + len(missing),
+        "skipped": len(runs.unavailable),
+    }
     root = ET.Element("testsuites")
     suite = ET.SubElement(root, "testsuite", {"name": "haop drill", **{key: str(n) for key, n in counts.items()}})
     for name, report in reports:

@@ -51,8 +51,18 @@ def load(path: Path) -> Ledger:
     try:
         with gzip.open(path, "rt", encoding="utf-8") as file:
             return _ledger(map(json.loads, file))
-    except (OSError, EOFError, zlib.error, ValueError, TypeError, AttributeError, LookupError, ArithmeticError,
-            StopIteration, RecursionError) as error:  # fmt: skip
+    except (
+        OSError,
+        EOFError,
+        zlib.error,
+        ValueError,
+        TypeError,
+        AttributeError,
+        LookupError,
+        ArithmeticError,
+        StopIteration,
+        RecursionError,
+    ) as error:
         reason = getattr(error, "strerror", None) or "it is damaged"
         raise HaopError(f"cannot read the drill's history {path}: {reason}") from error
 
@@ -79,9 +89,13 @@ def _lines(ledger: Ledger) -> Iterator[Any]:
 def _roles(ledger: Ledger) -> dict[str, list[Log]]:
     rows = [log for log in ledger.writers if log not in ledger.transaction_writers]
     return {
-        "writer": rows, "transaction writer": ledger.transaction_writers, "pinned": [ledger.pinned],
-        "reader": ledger.readers, "idle": [ledger.idle], "script": ledger.scripts,
-    }  # fmt: skip
+        "writer": rows,
+        "transaction writer": ledger.transaction_writers,
+        "pinned": [ledger.pinned],
+        "reader": ledger.readers,
+        "idle": [ledger.idle],
+        "script": ledger.scripts,
+    }
 
 
 def _ledger(lines: Iterator[Any]) -> Ledger:

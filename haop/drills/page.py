@@ -74,11 +74,20 @@ class View:
         begun, ended = report.bucket_span
         lanes, span = _lanes(report, ledger, begun, ended) if ledger else ((), _SPAN_SECONDS)
         return cls(
-            report=report, headline=summary.headline(report), outcome=summary.outcome(report),
-            figures=tuple(summary.figures(report)), recovery=summary.recovery(report), loss=summary.loss(report),
-            phases=summary.phases(report), advice=tuple(summary.advice(report)),
-            lanes=lanes, span=span, begun=begun, ended=ended, rows=_rows(ledger, report) if ledger else (),
-        )  # fmt: skip
+            report=report,
+            headline=summary.headline(report),
+            outcome=summary.outcome(report),
+            figures=tuple(summary.figures(report)),
+            recovery=summary.recovery(report),
+            loss=summary.loss(report),
+            phases=summary.phases(report),
+            advice=tuple(summary.advice(report)),
+            lanes=lanes,
+            span=span,
+            begun=begun,
+            ended=ended,
+            rows=_rows(ledger, report) if ledger else (),
+        )
 
     @property
     def drill(self) -> Drill:
@@ -101,12 +110,18 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
     reports = suite.reports
     views = [View.of(series.worst_run, ledger_of(series.worst_run)) for series in suite.series if series.reports]
     return _page(
-        "drill-suite.html", suite=suite, views=views, cluster=reports[0].cluster, headings=summary.HEADINGS,
-        rows=[summary.row(series) for series in suite.series], runs=len(reports),
+        "drill-suite.html",
+        suite=suite,
+        views=views,
+        cluster=reports[0].cluster,
+        headings=summary.HEADINGS,
+        rows=[summary.row(series) for series in suite.series],
+        runs=len(reports),
         passed=sum(report.verdict.word is Word.PASSED for report in reports),
-        lost=sum(series.lost for series in suite.series), begun=min(report.at for report in reports),
+        lost=sum(series.lost for series in suite.series),
+        begun=min(report.at for report in reports),
         ended=max(report.at for report in reports),
-    )  # fmt: skip
+    )
 
 
 def _page(name: str, **values: object) -> str:

@@ -180,9 +180,11 @@ def _expected(document: dict[str, Any] | None) -> Expected:
 def _event(document: dict[str, Any]) -> Event:
     fields = _Fields(document)
     return Event(
-        fields.take("seconds", *_NUMBER), fields.take("event", str), fields.take("node", str, _NOTHING),
+        fields.take("seconds", *_NUMBER),
+        fields.take("event", str),
+        fields.take("node", str, _NOTHING),
         fields.take("source", str, _NOTHING),
-    )  # fmt: skip
+    )
 
 
 def _application(document: dict[str, Any] | None) -> Application | None:
@@ -242,17 +244,22 @@ def _restoration(fields: _Fields) -> Restoration | None:
         return None
     taken = _Fields(found)
     return Restoration(
-        backup=taken.take("backup", str), expected=taken.take("expected", int), missing=taken.take("missing", int),
-        surplus=taken.take("surplus", int), damage=taken.take("damage", str),
+        backup=taken.take("backup", str),
+        expected=taken.take("expected", int),
+        missing=taken.take("missing", int),
+        surplus=taken.take("surplus", int),
+        damage=taken.take("damage", str),
         archive_lag_seconds=taken.take("archive_lag_seconds", *_NUMBER),
-    )  # fmt: skip
+    )
 
 
 def _effects(fields: _Fields) -> Effects:
     return Effects(
-        fields.list("duplicate", int), fields.list("torn", int), fields.list("reordered", int),
+        fields.list("duplicate", int),
+        fields.list("torn", int),
+        fields.list("reordered", int),
         fields.take("unbalanced", int),
-    )  # fmt: skip
+    )
 
 
 def _client(document: dict[str, Any]) -> ClientFigures:

@@ -119,40 +119,68 @@ def _primary(cluster: Cluster) -> str:
 
 
 TEST = Provocation(
-    name=prometheus.TEST, alert="HaopAlertTest", does="breaks nothing", patience=0, harmless=True,
+    name=prometheus.TEST,
+    alert="HaopAlertTest",
+    does="breaks nothing",
+    patience=0,
+    harmless=True,
     broken=lambda _: nullcontext(),
-)  # fmt: skip
+)
 PROVOCATIONS = (
     Provocation(
-        name="no-primary", alert="HaopNoPrimary", patience=15, broken=_without_primary,
+        name="no-primary",
+        alert="HaopNoPrimary",
+        patience=15,
+        broken=_without_primary,
         does="freezes the primary, and keeps the guard from replacing it",
     ),
     Provocation(
-        name=prometheus.GUARD_ABSENT, alert="HaopGuardAbsent", patience=15, harmless=True,
+        name=prometheus.GUARD_ABSENT,
+        alert="HaopGuardAbsent",
+        patience=15,
+        harmless=True,
         broken=lambda _: nullcontext(),
         does="lets Prometheus get no metrics; the guard goes on watching",
     ),
     Provocation(
-        name="standby-not-streaming", alert="HaopStandbyNotStreaming", patience=60, broken=_without_standby,
-        does="freezes a standby", also=("HaopSyncDegraded",),
+        name="standby-not-streaming",
+        alert="HaopStandbyNotStreaming",
+        patience=60,
+        broken=_without_standby,
+        does="freezes a standby",
+        also=("HaopSyncDegraded",),
     ),
     Provocation(
-        name="sync-degraded", alert="HaopSyncDegraded", patience=30, broken=_without_standbys,
-        does="freezes all standbys", also=("HaopStandbyNotStreaming",),
+        name="sync-degraded",
+        alert="HaopSyncDegraded",
+        patience=30,
+        broken=_without_standbys,
+        does="freezes all standbys",
+        also=("HaopStandbyNotStreaming",),
     ),
     Provocation(
-        name="connections-full", alert="HaopConnectionsFull", patience=60, broken=_crowded,
+        name="connections-full",
+        alert="HaopConnectionsFull",
+        patience=60,
+        broken=_crowded,
         does="takes almost all connections of the primary",
     ),
     Provocation(
-        name="deadlocks", alert="HaopDeadlocks", patience=0, broken=_deadlocked, lasts="an hour",
+        name="deadlocks",
+        alert="HaopDeadlocks",
+        patience=0,
+        broken=_deadlocked,
+        lasts="an hour",
         does=f"lets {2 * _DEADLOCKS} sessions wait for each other in pairs",
     ),
     Provocation(  # the guard tries the pooler once a minute
-        name="pooler-refused", alert="HaopPoolerRefused", patience=90 + 60, does="freezes the pooler",
+        name="pooler-refused",
+        alert="HaopPoolerRefused",
+        patience=90 + 60,
+        does="freezes the pooler",
         broken=lambda cluster: _frozen(cluster, Pooler.name),
     ),
-)  # fmt: skip
+)
 
 
 def possible(cluster: Cluster) -> tuple[Provocation, ...]:

@@ -36,11 +36,13 @@ class Plan:
         """The runs so far, by drill."""
         series = tuple(
             Series(
-                fault=drill.name, wanted=self.repeat, stopped=stopped,
+                fault=drill.name,
+                wanted=self.repeat,
+                stopped=stopped,
                 reports=tuple(report for report in reports if report.fault == drill.name),
             )
             for drill in self.drills
-        )  # fmt: skip
+        )
         return Suite(series=series, unavailable=self.unavailable, seed=self.seed, stopped=stopped)
 
     def run(self, cluster: Cluster, progress: Progress) -> Iterator[Report]:

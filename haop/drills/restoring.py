@@ -29,18 +29,25 @@ def restore(stage: Stage) -> Restoration:
         target = replication.restore_point(link, "haop drill")
         after = time.monotonic()
         wait_until(
-            lambda: replication.has_sent(link, ARCHIVE, target), deadline=_ARCHIVE_SECONDS, pause=0.02,
-            waiting_for="the archive to receive the target", hint="haop status",
-        )  # fmt: skip
+            lambda: replication.has_sent(link, ARCHIVE, target),
+            deadline=_ARCHIVE_SECONDS,
+            pause=0.02,
+            waiting_for="the archive to receive the target",
+            hint="haop status",
+        )
         lag = time.monotonic() - before
     stage.note("the target of the restore", primary, at=before)
     stage.hold(1)  # the clients write what the copy must not have
     backup, damage, rows = _restored(stage, Target(lsn=target))
     needed, forbidden = _expected(stage.ledger, before, after)
     return Restoration(
-        backup=backup, expected=len(needed), missing=len(needed - rows), surplus=len(forbidden & rows),
-        damage=damage, archive_lag_seconds=lag,
-    )  # fmt: skip
+        backup=backup,
+        expected=len(needed),
+        missing=len(needed - rows),
+        surplus=len(forbidden & rows),
+        damage=damage,
+        archive_lag_seconds=lag,
+    )
 
 
 def _restored(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:

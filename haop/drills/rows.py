@@ -36,9 +36,14 @@ def kinds(measured: Measurement) -> dict[str, Sequence[int]]:
     """The ids of each kind of row."""
     found = measured.effects
     ids = (
-        measured.lost, measured.old_primary, found.duplicate, found.torn, found.reordered, measured.unexpected,
+        measured.lost,
+        measured.old_primary,
+        found.duplicate,
+        found.torn,
+        found.reordered,
+        measured.unexpected,
         measured.recovered,
-    )  # fmt: skip
+    )
     return dict(zip(MEANINGS, ids, strict=True))
 
 

@@ -180,10 +180,14 @@ class DrillRun:
                 self.stage.observer.watching(),
                 self.pages.running() if self.pages else nullcontext(),
                 Workload(
-                    self.ledger, network.nodes if network else self.stage.nodes, login, self.options.load,
-                    reconnects=reconnects, route=self.route,
+                    self.ledger,
+                    network.nodes if network else self.stage.nodes,
+                    login,
+                    self.options.load,
+                    reconnects=reconnects,
+                    route=self.route,
                 ).running(),
-            ):  # fmt: skip
+            ):
                 yield
         finally:
             sys.setswitchinterval(before)
@@ -205,8 +209,10 @@ class DrillRun:
             with suppress(DeadlineExceeded):  # the verdict then says that there were too few
                 wait_until(
                     lambda: self.ledger.acknowledged() >= ENOUGH_WRITES,
-                    deadline=_SLOW_START_SECONDS, pause=0.02, waiting_for="enough writes",
-                )  # fmt: skip
+                    deadline=_SLOW_START_SECONDS,
+                    pause=0.02,
+                    waiting_for="enough writes",
+                )
 
     def written(self) -> int:
         """How many single rows were acknowledged so far."""

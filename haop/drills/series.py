@@ -120,9 +120,13 @@ class Suite:
     def document(self) -> dict[str, Any]:
         """The suite as JSON."""
         return {
-            "schema": SUITE_SCHEMA, "verdict": str(self.worst), "stopped": self.stopped, "seed": self.seed,
-            "unavailable": dict(self.unavailable), "series": [each.document() for each in self.series],
-        }  # fmt: skip
+            "schema": SUITE_SCHEMA,
+            "verdict": str(self.worst),
+            "stopped": self.stopped,
+            "seed": self.seed,
+            "unavailable": dict(self.unavailable),
+            "series": [each.document() for each in self.series],
+        }
 
 
 def _or_endless(seconds: float | None) -> float:

@@ -127,9 +127,10 @@ class Stage:
         """Wait until the guard has started what does not run; without a guard, do what `haop up` does."""
         if self.guarded:
             self._wait_until(
-                lambda: self.observer.reaches(self.nodes) and self.all_stream(), "every standby to stream",
+                lambda: self.observer.reaches(self.nodes) and self.all_stream(),
+                "every standby to stream",
                 hint="haop guard status",
-            )  # fmt: skip
+            )
         else:
             self.cluster.engine.converge(self.cluster.services(), UNSEEN)
 
@@ -174,6 +175,7 @@ class Stage:
         """
         seen = 0 if except_by else self.ledger.acknowledged()
         self._wait_until(
-            lambda: self.ledger.acknowledged(except_by=except_by) > seen, what,
+            lambda: self.ledger.acknowledged(except_by=except_by) > seen,
+            what,
             hint="haop status, then haop logs --level warning",
-        )  # fmt: skip
+        )

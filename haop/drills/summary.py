@@ -45,9 +45,12 @@ class Row(NamedTuple):
 HEADINGS = ("Drill", "Verdict", "Passed", "Write outage", "Longest gap", "Read outage", "Redundancy", "Lost")
 # The event that ends each phase of a failover.
 _PHASES = {
-    "failure detected": "detect the failure", "fenced": "fence the old primary", "salvaged": "salvage its WAL",
-    "promoted": "promote the standby", "first surviving write": "clients reconnect",
-}  # fmt: skip
+    "failure detected": "detect the failure",
+    "fenced": "fence the old primary",
+    "salvaged": "salvage its WAL",
+    "promoted": "promote the standby",
+    "first surviving write": "clients reconnect",
+}
 
 
 def headline(report: Report) -> str:

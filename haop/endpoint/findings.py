@@ -29,22 +29,27 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING:
         if why := problem(cluster):
             yield Finding(
-                code="endpoint-refused", severity=Severity.ERROR, node=name,
+                code="endpoint-refused",
+                severity=Severity.ERROR,
+                node=name,
                 message=f"the endpoint does not lead to the primary: {why}",
                 hint=f"repair it: haop up; see why: haop logs --node {name}",
-            )  # fmt: skip
+            )
         if (service := cluster.project.spec.sidecars[name].guest_of) and not why and _is_outdated(cluster):
             yield Finding(
-                code="restart-needed", severity=Severity.INFO,
+                code="restart-needed",
+                severity=Severity.INFO,
                 message=f"not yet in effect: the settings or the script of the endpoint, which runs as {service}",
                 hint=f"haop up; then in the folder of your Compose file: docker compose up --detach {service}",
-            )  # fmt: skip
+            )
         if at := _last_restart(cluster, name):
             yield Finding(
-                code="endpoint-restarted", severity=Severity.INFO, node=name,
+                code="endpoint-restarted",
+                severity=Severity.INFO,
+                node=name,
                 message=f"the endpoint died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
                 "its clients were disconnected",
-            )  # fmt: skip
+            )
     for standby in status.standbys:
         with suppress(HaopError):  # its host may have stopped answering
             yield from _writes_to(cluster, standby.name)
@@ -91,8 +96,9 @@ def _writes_to(cluster: Cluster, standby: str) -> Iterator[Finding]:
         address = "haop dsn --route endpoint"
     # Of no node: a switchover to that standby must stay possible.
     yield Finding(
-        code="writes-to-standby", severity=Severity.WARNING,
+        code="writes-to-standby",
+        severity=Severity.WARNING,
         message=f"an application{named} keeps writing to the standby {standby}: {len(refused)} writes failed in "
         f"the last {_WATCHED.seconds} s",
         hint=f"give it an address that follows the primary: {address}",
-    )  # fmt: skip
+    )

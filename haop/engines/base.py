@@ -106,9 +106,14 @@ class Engine(Protocol):
         """Everything that needs a restart; `outdated` services run with an older definition."""
 
     def restart(
-        self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (), note: Note = ignored,
-    ) -> None:  # fmt: skip
+        self,
+        progress: Progress,
+        nodes: frozenset[str] | None = None,
+        *,
+        rolling: bool = False,
+        outdated: Collection[str] = (),
+        note: Note = ignored,
+    ) -> None:
         """Restart these nodes, or all: in place, or one after the other with a switchover."""
 
     def switchover(self, to: str | None) -> Move["Switch", tuple[str, ...]]:

@@ -43,9 +43,13 @@ def observe_cluster(
 
 
 def _node(
-    name: str, *, runtime: Runtime, ask: Callable[[str], Server], role_on_disk: Callable[[str], Role | None],
+    name: str,
+    *,
+    runtime: Runtime,
+    ask: Callable[[str], Server],
+    role_on_disk: Callable[[str], Role | None],
     silent: frozenset[str],
-) -> NodeStatus:  # fmt: skip
+) -> NodeStatus:
     endpoint, service = runtime.endpoint(name), runtime.state(name)
     if reason := _unavailable(service) or ("no answer" if name in silent else None):
         return Unreachable(name=name, endpoint=endpoint, service=service, reason=reason)
@@ -54,9 +58,14 @@ def _node(
     except Unanswered as error:
         primarys = error.kind is NoAnswer.DENIED and role_on_disk(name) is Role.PRIMARY
         return Unreachable(
-            name=name, endpoint=endpoint, service=service, reason=error.message, kind=error.kind, code=error.code,
+            name=name,
+            endpoint=endpoint,
+            service=service,
+            reason=error.message,
+            kind=error.kind,
+            code=error.code,
             has_primary_data=primarys,
-        )  # fmt: skip
+        )
     return Reachable(name=name, endpoint=endpoint, service=service, server=server)
 
 

@@ -12,12 +12,16 @@ from haop.postgres.connection import BoundedConnection, connected
 def make_roles(nodes: Nodes, link: BoundedConnection) -> None:
     """Create missing roles, and remove limits that would stop haop's own from connecting."""
     own, spec = nodes.secrets, nodes.spec
-    roles.ensure_roles(link, {
-        "owner": (spec.owner, own.database_password),
-        "replication": (own.replication_user, own.replication_password),
-        "rewind": (own.rewind_user, own.rewind_password),
-        "monitor": (own.monitor_user, own.monitor_password),
-    }, adopted=bool(spec.adopted))  # fmt: skip
+    roles.ensure_roles(
+        link,
+        {
+            "owner": (spec.owner, own.database_password),
+            "replication": (own.replication_user, own.replication_password),
+            "rewind": (own.rewind_user, own.rewind_password),
+            "monitor": (own.monitor_user, own.monitor_password),
+        },
+        adopted=bool(spec.adopted),
+    )
     if freed := access.free(link, own.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 
@@ -25,11 +29,16 @@ def make_roles(nodes: Nodes, link: BoundedConnection) -> None:
 def set_passwords(nodes: Nodes, link: BoundedConnection) -> None:
     """Set changed passwords of `.env`, except the superuser's."""
     own = nodes.secrets
-    changed = roles.ensure_passwords(link, {
-        nodes.spec.owner: own.database_password, own.replication_user: own.replication_password,
-        own.rewind_user: own.rewind_password, own.monitor_user: own.monitor_password,
-        roles.READER: own.reader_password,
-    })  # fmt: skip
+    changed = roles.ensure_passwords(
+        link,
+        {
+            nodes.spec.owner: own.database_password,
+            own.replication_user: own.replication_password,
+            own.rewind_user: own.rewind_password,
+            own.monitor_user: own.monitor_password,
+            roles.READER: own.reader_password,
+        },
+    )
     if changed:
         record(nodes.project, "change passwords", ", ".join(changed))
 

@@ -37,10 +37,12 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
     for standby in standbys:
         with connected(standby.endpoint, nodes.accounts.admin) as link:
             wait_until(
-                partial(replication.replayed, link, position), deadline=_REPLAY_SECONDS, pause=0.005,
+                partial(replication.replayed, link, position),
+                deadline=_REPLAY_SECONDS,
+                pause=0.005,
                 waiting_for=f"{standby.name} to replay {position}",
                 hint="a long query on the standby may block replay",
-            )  # fmt: skip
+            )
 
 
 def have_started(nodes: Nodes, names: Iterable[str]) -> bool:

@@ -215,9 +215,12 @@ class Acts:
         while self._unrecorded and self._recorded(self._unrecorded[0]):
             self._unrecorded.popleft()
         status = {
-            "primary": primary, "doing": busy or guarding.WATCHES, "trouble": self._problems.current(),
-            "written": position.document if position else None, "runtime_problem": runtime_problem,
-        }  # fmt: skip
+            "primary": primary,
+            "doing": busy or guarding.WATCHES,
+            "trouble": self._problems.current(),
+            "written": position.document if position else None,
+            "runtime_problem": runtime_problem,
+        }
         self._attempt("status of the guard", partial(guarding.write_status, self._cluster.project, status))
 
     def _attempt(self, subject: str, write: Callable[[], object]) -> None:
@@ -231,9 +234,15 @@ class Acts:
             self._problems.clear(subject)
 
     def _record(
-        self, action: str, outcome: str, node: str | None, detail: str, begun: float, *,
+        self,
+        action: str,
+        outcome: str,
+        node: str | None,
+        detail: str,
+        begun: float,
+        *,
         phases: Sequence[Mapping[str, Any]] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Write to the audit trail; if the disk is full, as soon as there is space."""
         _LOG.info("%s %s: %s", action, node or "", detail)
         at, seconds = SYSTEM_CLOCK.now(), time.monotonic() - begun

@@ -99,9 +99,10 @@ def _exit_reason(node: Node) -> str:
 def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node], list[Node]]:
     """The standbys that answer now, and those of them that streamed from that primary until its last answer."""
     answering = [
-        node for node in view.nodes.values()
+        node
+        for node in view.nodes.values()
         if node.role is Role.STANDBY and not node.down and now - node.answered <= _ANSWERS_SECONDS
-    ]  # fmt: skip
+    ]
     if primary is None:
         return answering, []
     since = primary.answered - _STREAMED_SECONDS

@@ -286,10 +286,18 @@ def _apply_answer(node: Node, answer: Answer) -> Node:
     refused = () if node.exit or node.misses else node.refusals
     settled = node.attempts and well - node.attempts[-1] > scaled(SETTLED_SECONDS)
     return replace(
-        node, role=answer.role, timeline=answer.timeline, answered=answer.at, heard=max(node.heard, answer.at),
-        received=received, receivers=answer.receivers, misses=(), refusals=refused, exit=None,
+        node,
+        role=answer.role,
+        timeline=answer.timeline,
+        answered=answer.at,
+        heard=max(node.heard, answer.at),
+        received=received,
+        receivers=answer.receivers,
+        misses=(),
+        refusals=refused,
+        exit=None,
         attempts=() if settled else node.attempts,
-    )  # fmt: skip
+    )
 
 
 def _with_crash(node: Node, at: float) -> tuple[float, ...]:

@@ -76,9 +76,10 @@ class Probes:
         """Start the threads. They end soon after the event is set; the process need not wait for them."""
         names = [node.name for node in self._cluster.project.spec.nodes]
         threads: dict[str, Callable[[], None]] = {
-            "exit events": partial(self._watch_exits, names), "stopped processes": self._watch_stops,
+            "exit events": partial(self._watch_exits, names),
+            "stopped processes": self._watch_stops,
             "runtime": partial(self._watch_runtime, names),
-        }  # fmt: skip
+        }
         for name in names:
             self._standby_changed[name] = threading.Event()
             threads |= {

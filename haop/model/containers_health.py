@@ -30,19 +30,24 @@ def _memory(services: Mapping[str, ServiceState], nodes: set[str]) -> Iterator[F
                 "raise compose.memory in haop.toml, then haop up --yes; or" if name in nodes else "raise its limit, or"
             )
             yield Finding(
-                code="out-of-memory", severity=Severity.INFO if is_running else Severity.ERROR, node=name,
+                code="out-of-memory",
+                severity=Severity.INFO if is_running else Severity.ERROR,
+                node=name,
                 message=f"{name} ran out of memory and was killed" + ("; it is running again" if is_running else ""),
                 hint=f"{limit} lower shared_buffers, work_mem or max_connections",
-            )  # fmt: skip
+            )
 
 
 def _cut(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
     for name, service in nodes.items():
         if service.state is State.RUNNING and service.problem is Problem.CUT_OFF:
             yield Finding(
-                code="cut-off", severity=Severity.ERROR, node=name, message=f"{name} is {service.remark}",
+                code="cut-off",
+                severity=Severity.ERROR,
+                node=name,
+                message=f"{name} is {service.remark}",
                 hint="connect it again: haop up",
-            )  # fmt: skip
+            )
 
 
 def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
@@ -51,9 +56,11 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
     if len(set(images.values())) > 1:
         names = ", ".join(f"{name} {short(image)}" for name, image in images.items())
         yield Finding(
-            code="images-differ", severity=Severity.WARNING, message=f"the nodes run different images: {names}",
+            code="images-differ",
+            severity=Severity.WARNING,
+            message=f"the nodes run different images: {names}",
             hint="recreate the containers: haop down; haop up",
-        )  # fmt: skip
+        )
 
 
 def _addons(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[Finding]:
@@ -70,18 +77,23 @@ def _addons(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[F
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
             yield Finding(
-                code="addon-unhealthy", severity=Severity.WARNING, node=name, message=f"{name} is {service.remark}",
+                code="addon-unhealthy",
+                severity=Severity.WARNING,
+                node=name,
+                message=f"{name} is {service.remark}",
                 hint=f"see the output of its health check: docker inspect {spec.name}-{name}-1",
-            )  # fmt: skip
+            )
 
 
 def _secrets(spec: ClusterSpec) -> Iterator[Finding]:
     for name in (name for name, sidecar in spec.sidecars.items() if sidecar.shows_passwords):
         yield Finding(
-            code="secrets-in-environment", severity=Severity.INFO, node=name,
+            code="secrets-in-environment",
+            severity=Severity.INFO,
+            node=name,
             message=f"docker inspect shows passwords in the environment of {name}",
             hint=f'make it read DATABASE_URL_FILE, then set {name}.secrets = "files" in haop.toml',
-        )  # fmt: skip
+        )
 
 
 def short(image: str) -> str:

@@ -87,14 +87,21 @@ class Check(Generic[Facts]):
             else:
                 findings.append(
                     Finding(
-                        code=self.code, severity=result.severity, message=result.message, node=result.node,
+                        code=self.code,
+                        severity=result.severity,
+                        message=result.message,
+                        node=result.node,
                         hint=result.hint,
                     )
-                )  # fmt: skip
+                )
         return Diagnosis(
-            code=self.code, group=self.group, title=self.title, why=self.why, findings=tuple(findings),
+            code=self.code,
+            group=self.group,
+            title=self.title,
+            why=self.why,
+            findings=tuple(findings),
             gaps=tuple(dict.fromkeys(gaps)),
-        )  # fmt: skip
+        )
 
 
 def checking(

@@ -153,9 +153,14 @@ def rails(to: Target) -> str:
     session, which a pooler does not keep.
     """
     settings: Parameters = {
-        "adapter": "postgresql", "host": to.host_list, "port": to.port_list, "database": to.database,
-        "username": to.user, **({} if to.password is None else {"password": to.password}), **to.libpq_parameters(),
-    }  # fmt: skip
+        "adapter": "postgresql",
+        "host": to.host_list,
+        "port": to.port_list,
+        "database": to.database,
+        "username": to.user,
+        **({} if to.password is None else {"password": to.password}),
+        **to.libpq_parameters(),
+    }
     lines = [f"{key}: {_quote_yaml(value) if isinstance(value, str) else value}" for key, value in settings.items()]
     lines += ["prepared_statements: false", "advisory_locks: false"] if to.pooled else []
     return "\n  ".join(("production:", *lines))
@@ -170,9 +175,13 @@ def pdo(to: Target) -> str:
         Refused: a value has a semicolon, which PDO replaces by a space, also between quotes.
     """
     parameters: Parameters = {
-        "host": to.host_list, "port": to.port_list, "dbname": to.database, "user": to.user,
-        **({} if to.password is None else {"password": to.password}), **to.libpq_parameters(),
-    }  # fmt: skip
+        "host": to.host_list,
+        "port": to.port_list,
+        "dbname": to.database,
+        "user": to.user,
+        **({} if to.password is None else {"password": to.password}),
+        **to.libpq_parameters(),
+    }
     texts = {key: str(value) for key, value in parameters.items() if key not in {"connect_timeout", "require_auth"}}
     if key := next((key for key, text in texts.items() if ";" in text), None):
         hint = "omit --show-password, and pass the password to new PDO()" if key == "password" else "use --format env"
@@ -259,10 +268,21 @@ def env(to: Target) -> str:
 
 
 FORMATS: Mapping[str, Callable[[Target], str]] = {
-    "libpq": libpq, "django": django, "sqlalchemy": sqlalchemy, "jdbc": jdbc, "npgsql": npgsql, "go": go, "env": env,
-    "asyncpg": asyncpg, "node": node, "node-postgres": node_postgres, "prisma": prisma, "rails": rails, "pdo": pdo,
+    "libpq": libpq,
+    "django": django,
+    "sqlalchemy": sqlalchemy,
+    "jdbc": jdbc,
+    "npgsql": npgsql,
+    "go": go,
+    "env": env,
+    "asyncpg": asyncpg,
+    "node": node,
+    "node-postgres": node_postgres,
+    "prisma": prisma,
+    "rails": rails,
+    "pdo": pdo,
     "go-pq": go_pq,
-}  # fmt: skip
+}
 # What turns prepared statements off where the connection string cannot. The two versions of pgx refuse each other's.
 UNPREPARED = {
     "libpq": "psycopg's prepare_threshold=None",
@@ -280,10 +300,15 @@ def script(text: str, path: str, certificate: str) -> str:
     `printf` is built into the shell, so a password appears in no command line.
     """
     file, folder = shlex.quote(path), shlex.quote(str(PurePosixPath(path).parent))
-    return "\n".join((
-        "set -e", "umask 022", f"mkdir -p {folder}", f"printf %s {shlex.quote(certificate)} >{file}",
-        f"printf '%s\\n' {shlex.quote(text)}",
-    ))  # fmt: skip
+    return "\n".join(
+        (
+            "set -e",
+            "umask 022",
+            f"mkdir -p {folder}",
+            f"printf %s {shlex.quote(certificate)} >{file}",
+            f"printf '%s\\n' {shlex.quote(text)}",
+        )
+    )
 
 
 def remarks(to: Target, form: str) -> Iterator[str]:
@@ -298,8 +323,10 @@ def remarks(to: Target, form: str) -> Iterator[str]:
         return
     # Another process can take the port of a stopped node, and ask for the password.
     if form in {"libpq", "django", "sqlalchemy", "env", "rails"}:
-        yield ("require_auth protects the password from a process that takes the port of a stopped node; it needs "
-               "libpq 16 or newer")  # fmt: skip
+        yield (
+            "require_auth protects the password from a process that takes the port of a stopped node; it needs "
+            "libpq 16 or newer"
+        )
     else:
         yield "without TLS, this driver sends its password to any process that takes the port of a stopped node"
 

@@ -56,16 +56,28 @@ def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: in
         *_opened(own, members, "hosts and operators"),
         *_opened(servers, _EVERYBODY if places.allow is None else places.allow, "clients"),
         *_opened(public, endpoint.allow if endpoint else (), "clients of the endpoint"),
-        *(f'iifname "{bridge}" tcp dport {_set(servers)} accept comment "containers"'
-          for bridge in ("docker0", "br-*") if servers),
+        *(
+            f'iifname "{bridge}" tcp dport {_set(servers)} accept comment "containers"'
+            for bridge in ("docker0", "br-*")
+            if servers
+        ),
         *([f"tcp dport {_set(own | public)} drop"] if own | public else []),
-    ]  # fmt: skip
+    ]
     table = f"inet haop_{spec.name.replace('-', '_')}"
-    return "\n".join((
-        "nft -f - <<'RULES'", f"add table {table}", f"delete table {table}", f"table {table} {{", "  chain input {",
-        "    type filter hook input priority 0; policy accept;", *(f"    {line}" for line in lines), "  }", "}",
-        "RULES",
-    ))  # fmt: skip
+    return "\n".join(
+        (
+            "nft -f - <<'RULES'",
+            f"add table {table}",
+            f"delete table {table}",
+            f"table {table} {{",
+            "  chain input {",
+            "    type filter hook input priority 0; policy accept;",
+            *(f"    {line}" for line in lines),
+            "  }",
+            "}",
+            "RULES",
+        )
+    )
 
 
 def _opened(ports: Collection[int], networks: Collection[str], comment: str) -> Iterator[str]:

@@ -59,10 +59,12 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
         is_primary = isinstance(node, Reachable) and node.server.role is Role.PRIMARY
         problem = "is running as primary" if is_primary else "a server is running on its data"
         yield Finding(
-            code="fence-broken", severity=Severity.ERROR, node=node.name,
+            code="fence-broken",
+            severity=Severity.ERROR,
+            node=node.name,
             message=f"{node.name} is fenced, but {problem}: {node.service.intruder}",
             hint=f"stop it and make {node.name} a standby: haop rejoin {node.name} (discards the writes it accepted)",
-        )  # fmt: skip
+        )
 
 
 def _primaries(status: ClusterStatus) -> Iterator[Finding]:
@@ -72,9 +74,11 @@ def _primaries(status: ClusterStatus) -> Iterator[Finding]:
         return  # reported by its own finding
     if not primaries and status.standbys:
         yield Finding(
-            code="no-primary", severity=Severity.ERROR, message="no node accepts writes",
+            code="no-primary",
+            severity=Severity.ERROR,
+            message="no node accepts writes",
             hint="start the stopped nodes: haop up; if the primary's machine or disk is lost: haop failover",
-        )  # fmt: skip
+        )
     elif not primaries:
         yield Finding(code="no-primary", severity=Severity.ERROR, message="no node answers", hint="haop up")
     elif len(primaries) > 1:
@@ -109,25 +113,29 @@ def _differences(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     versions = {node.server.version_num for node in nodes}
     if len(versions) > 1:
         yield Finding(
-            code="versions-differ", severity=Severity.WARNING,
+            code="versions-differ",
+            severity=Severity.WARNING,
             message="the nodes run different PostgreSQL versions: "
             + ", ".join(f"{node.name} {version(node.server.version_num)}" for node in nodes),
             hint="install the same minor version for every node, then restart them: haop down; haop up",
-        )  # fmt: skip
+        )
     if len({node.server.system_identifier for node in nodes}) > 1:
         yield Finding(
-            code="foreign-node", severity=Severity.ERROR,
+            code="foreign-node",
+            severity=Severity.ERROR,
             message="the nodes belong to different clusters: their system identifiers differ",
             hint=f"find out which node has the wrong data; {_removal(spec)}; then clone it again: haop up",
-        )  # fmt: skip
+        )
     if without := [node.name for node in nodes if not node.server.checksums]:
         # An adopted database may have none: wal_log_hints lets pg_rewind work without them.
         has_hints = len(without) == len(nodes) and spec.parameters.get("wal_log_hints") == "on"
         severity = Severity.INFO if has_hints else Severity.WARNING
         yield Finding(
-            code="checksums-off", severity=severity, message=f"no data checksums on {', '.join(without)}",
+            code="checksums-off",
+            severity=severity,
+            message=f"no data checksums on {', '.join(without)}",
             hint="haop down; pg_checksums --enable on every node's data directory; haop up",
-        )  # fmt: skip
+        )
 
 
 def _removal(spec: ClusterSpec) -> str:
@@ -156,11 +164,12 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
     confirming = primary.server.confirming
     if primary.server.synchronous_standby_names in {"", quorum([ARCHIVE])}:
         yield Finding(
-            code="sync-unsatisfied", severity=Severity.ERROR if spec.sync_strict else Severity.WARNING,
+            code="sync-unsatisfied",
+            severity=Severity.ERROR if spec.sync_strict else Severity.WARNING,
             node=primary.name,
             message="durability is sync, but synchronous_standby_names is empty: commits are on the primary only",
             hint="start the standbys and set it: haop up",
-        )  # fmt: skip
+        )
     elif confirming <= {ARCHIVE}:
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
         effect = "only the archive confirms commits" if confirming and spec.places else "commits are blocked"
@@ -168,17 +177,21 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
         if spec.sync_strict:
             hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"
         yield Finding(
-            code="sync-unsatisfied", severity=Severity.ERROR, node=primary.name,
-            message=f"no synchronous standby: {effect}", hint=hint,
-        )  # fmt: skip
+            code="sync-unsatisfied",
+            severity=Severity.ERROR,
+            node=primary.name,
+            message=f"no synchronous standby: {effect}",
+            hint=hint,
+        )
 
 
 def _tls(status: ClusterStatus) -> Iterator[Finding]:
     if without := [node.name for node in status.reachable if not node.server.tls]:
         yield Finding(
-            code="tls-off", severity=Severity.INFO,
+            code="tls-off",
+            severity=Severity.INFO,
             message=f"no TLS on {', '.join(without)} (PostgreSQL was built without it): listening on loopback only",
-        )  # fmt: skip
+        )
 
 
 def _archiving(status: ClusterStatus) -> Iterator[Finding]:
@@ -188,20 +201,22 @@ def _archiving(status: ClusterStatus) -> Iterator[Finding]:
         if archiving and (archiving.failing or archiving.waiting_seconds > ARCHIVING_SECONDS):
             failure = "the last attempt failed; " if archiving.failing else ""
             yield Finding(
-                code="archiving", severity=Severity.WARNING,
+                code="archiving",
+                severity=Severity.WARNING,
                 message=f"WAL archiving is stuck on {node.name}: {failure}{archiving.waiting} files are waiting, the "
                 f"oldest for {archiving.waiting_seconds:.0f} s, and fill the disk",
                 hint=f"fix archive_command; see its errors: haop logs --node {node.name} --level warning",
-            )  # fmt: skip
+            )
 
 
 def _ignored(spec: ClusterSpec) -> Iterator[Finding]:
     if spec.ignored_keys:
         yield Finding(
-            code="key-ignored", severity=Severity.INFO,
+            code="key-ignored",
+            severity=Severity.INFO,
             message=f'no effect with runtime = "{spec.runtime}": {", ".join(spec.ignored_keys)}',
             hint="remove these keys from haop.toml",
-        )  # fmt: skip
+        )
 
 
 def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
@@ -217,9 +232,12 @@ def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
 def _unreachable(node: Unreachable) -> Finding:
     if node.refuses:
         return Finding(
-            code="connections-full" if node.code == FULL else "refuses-haop", severity=Severity.ERROR, node=node.name,
-            message=refusal(node), hint=remedy(node),
-        )  # fmt: skip
+            code="connections-full" if node.code == FULL else "refuses-haop",
+            severity=Severity.ERROR,
+            node=node.name,
+            message=refusal(node),
+            hint=remedy(node),
+        )
     match node.service:
         case service if service.needs_rebuild:
             hint = f"pg_rewind cannot repair its data; clone it again: haop rebuild {node.name}"
@@ -232,9 +250,12 @@ def _unreachable(node: Unreachable) -> Finding:
         case service:
             hint = "check its host; it may be running there" if service.state is State.UNKNOWN else "haop up"
     return Finding(
-        code="fenced" if node.service.fenced else "unreachable", severity=Severity.ERROR, node=node.name,
-        message=f"{node.name} does not answer: {node.reason}{_remark(node)}", hint=hint,
-    )  # fmt: skip
+        code="fenced" if node.service.fenced else "unreachable",
+        severity=Severity.ERROR,
+        node=node.name,
+        message=f"{node.name} does not answer: {node.reason}{_remark(node)}",
+        hint=hint,
+    )
 
 
 def _remark(node: Unreachable) -> str:
@@ -246,44 +267,57 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
     name, slot = node.name, status.slot(spec.slot)
     if diverged := status.diverged(node):
         yield Finding(
-            code="timeline-diverged", severity=Severity.ERROR, node=name,
+            code="timeline-diverged",
+            severity=Severity.ERROR,
+            node=name,
             message=f"{name} cannot follow the primary: {diverged}",
             hint=f"make it a standby again: haop rejoin {name} (discards the writes that only {name} has)",
-        )  # fmt: skip
+        )
     elif (is_lost := not status.streams(name) and slot and slot.wal_status == "lost") or status.lacks_wal(name):
         yield Finding(
-            code="wal-removed", severity=Severity.ERROR, node=name,
+            code="wal-removed",
+            severity=Severity.ERROR,
+            node=name,
             message=f"the primary no longer has the WAL that {name} needs{' (its slot is lost)' if is_lost else ''}",
             hint=f"clone it again: haop rebuild {name}",
-        )  # fmt: skip
+        )
     elif waits := status.replay_hold(name):
         paused = node.server.replay_paused
         yield Finding(
-            code="not-streaming", severity=Severity.ERROR if paused else Severity.WARNING, node=name,
+            code="not-streaming",
+            severity=Severity.ERROR if paused else Severity.WARNING,
+            node=name,
             message=f"{name} is not streaming: {waits}",
-            hint=f'haop psql --superuser {name} -c "SELECT pg_wal_replay_resume()"' if paused else
-            f"wait, it connects by itself; or, on {name}: ALTER SYSTEM SET recovery_min_apply_delay = 0; "
+            hint=f'haop psql --superuser {name} -c "SELECT pg_wal_replay_resume()"'
+            if paused
+            else f"wait, it connects by itself; or, on {name}: ALTER SYSTEM SET recovery_min_apply_delay = 0; "
             "SELECT pg_reload_conf()",
-        )  # fmt: skip
+        )
     elif not status.streams(name):
         sender = status.sender(name)
         yield Finding(
-            code="not-streaming", severity=Severity.ERROR, node=name,
+            code="not-streaming",
+            severity=Severity.ERROR,
+            node=name,
             message=f"{name} is not streaming (WAL receiver: {node.server.receiver or 'none'}; "
             f"on the primary: {sender.state if sender else 'no connection'})",
             hint=f"read its log: haop logs --node {name} --level warning",
-        )  # fmt: skip
+        )
     elif node.server.delay:
         yield Finding(
-            code="delayed", severity=Severity.INFO, node=name,
+            code="delayed",
+            severity=Severity.INFO,
+            node=name,
             message=f"{name} is streaming, but {node.server.replay_hold}",
-        )  # fmt: skip
+        )
     elif (lag := status.lag_bytes(node) or 0) > LAGGING_BYTES or (node.server.lag_seconds or 0) > LAGGING_SECONDS:
         yield Finding(
-            code="lagging", severity=Severity.WARNING, node=name,
+            code="lagging",
+            severity=Severity.WARNING,
+            node=name,
             message=f"{name} is {size(lag)} and {node.server.lag_seconds or 0:.0f} s behind the primary",
             hint="look for a long query on the standby, a slow disk, or paused replay (pg_wal_replay_resume())",
-        )  # fmt: skip
+        )
 
 
 def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
@@ -294,18 +328,25 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
     command = f"haop rebuild {node.name}" if needs_rebuild else "haop up"
     if slot is None:
         yield Finding(
-            code="slot-missing", severity=Severity.WARNING, node=node.name,
-            message=f"{status.primary.name} has no slot for {node.name}: WAL it needs may be removed", hint="haop up",
-        )  # fmt: skip
+            code="slot-missing",
+            severity=Severity.WARNING,
+            node=node.name,
+            message=f"{status.primary.name} has no slot for {node.name}: WAL it needs may be removed",
+            hint="haop up",
+        )
     elif slot.wal_status == "lost":
         yield Finding(
-            code="slot-lost", severity=Severity.ERROR, node=node.name,
+            code="slot-lost",
+            severity=Severity.ERROR,
+            node=node.name,
             message=f"the replication slot of {node.name} is lost: it fell behind by more than max_slot_wal_keep_size",
             hint=f"clone it again: haop rebuild {node.name}",
-        )  # fmt: skip
+        )
     elif not slot.active and not status.replay_hold(node.name):
         yield Finding(
-            code="slot-inactive", severity=Severity.WARNING, node=node.name,
+            code="slot-inactive",
+            severity=Severity.WARNING,
+            node=node.name,
             message=f"the replication slot of {node.name} is inactive; it retains {size(slot.retained_bytes)} of WAL",
             hint=f"bring {node.name} back: {command}",
-        )  # fmt: skip
+        )

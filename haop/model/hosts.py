@@ -91,9 +91,10 @@ class HostsSpec:
     def on(self, host: str) -> dict[str, bool]:
         """The services that a host has beside its nodes, and whether they are wanted there."""
         return {
-            f"{VOTER}{host}": host in self.voters, f"{WATCHER}{host}": self.watch,
+            f"{VOTER}{host}": host in self.voters,
+            f"{WATCHER}{host}": self.watch,
             f"{PROXY}{host}": bool(self.endpoint),
-        }  # fmt: skip
+        }
 
     @classmethod
     def of(cls, hosts: tuple[HostSpec, ...], *, etcd_port: int = 2379) -> Self:

@@ -31,10 +31,11 @@ def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
             yield _tablespace(spec, node.name, place)
         else:
             yield Finding(
-                code="path-outside", severity=Severity.WARNING,
+                code="path-outside",
+                severity=Severity.WARNING,
                 message=f"{place.name} is {place.path} on {node.name}, outside its own folder: {_risk(spec)}",
                 hint=f"ALTER SYSTEM RESET {place.name}, or remove it from haop.toml; then haop up",
-            )  # fmt: skip
+            )
 
 
 def _own_settings(spec: ClusterSpec, place: Place) -> tuple[str, ...]:

@@ -24,9 +24,13 @@ _COMMON: Mapping[str, str] = {
 }  # fmt: skip
 # Damaged pages must be errors, and a broken extension or trigger must not lock out the superuser.
 _SUPERUSER: Mapping[str, str] = {
-    "lc_messages": "C", "zero_damaged_pages": "off", "ignore_checksum_failure": "off", "row_security": "on",
-    "session_replication_role": "origin", "session_preload_libraries": "",
-}  # fmt: skip
+    "lc_messages": "C",
+    "zero_damaged_pages": "off",
+    "ignore_checksum_failure": "off",
+    "row_security": "on",
+    "session_replication_role": "origin",
+    "session_preload_libraries": "",
+}
 
 
 def own(major: int) -> Mapping[str, str]:

@@ -4,10 +4,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 # A standby must have at least the primary's value of these (PostgreSQL's documentation, "Hot Standby", 27.4.3).
-AT_LEAST_THE_PRIMARYS = frozenset({
-    "max_connections", "max_locks_per_transaction", "max_prepared_transactions", "max_wal_senders",
-    "max_worker_processes",
-})  # fmt: skip
+AT_LEAST_THE_PRIMARYS = frozenset(
+    {
+        "max_connections",
+        "max_locks_per_transaction",
+        "max_prepared_transactions",
+        "max_wal_senders",
+        "max_worker_processes",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,11 +52,15 @@ LINES: tuple[tuple[Panel, ...], ...] = (
 def dashboard() -> Mapping[str, Any]:
     """The document that Grafana imports."""
     return {
-        "title": "haop", "uid": "haop", "tags": ["postgresql"], "schemaVersion": 39, "refresh": "10s",
+        "title": "haop",
+        "uid": "haop",
+        "tags": ["postgresql"],
+        "schemaVersion": 39,
+        "refresh": "10s",
         "time": {"from": "now-1h", "to": "now"},
         "templating": {"list": [{"name": "datasource", "type": "datasource", "query": "prometheus"}]},
         "panels": list(_panels()),
-    }  # fmt: skip
+    }
 
 
 def _panels() -> Iterator[Mapping[str, Any]]:
@@ -65,11 +69,13 @@ def _panels() -> Iterator[Mapping[str, Any]]:
         width, height = _WIDTH // len(line), 4 if line[0].kind == "stat" else 8
         for index, panel in enumerate(line):
             yield {
-                "title": panel.title, "type": panel.kind, "datasource": _SOURCE,
+                "title": panel.title,
+                "type": panel.kind,
+                "datasource": _SOURCE,
                 "gridPos": {"x": index * width, "y": top, "w": width, "h": height},
                 "fieldConfig": {"defaults": {"unit": panel.unit, "thresholds": _thresholds(panel)}, "overrides": []},
                 "targets": [{"refId": "A", "expr": panel.expression, "legendFormat": panel.legend}],
-            }  # fmt: skip
+            }
         top += height
 
 

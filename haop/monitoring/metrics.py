@@ -135,69 +135,155 @@ def _seconds(moment: datetime | None) -> float | None:
 
 _NODE, _POOL = ("node",), ("pooler", "database", "user")
 METRICS = (
-    Metric("haop_primaries", "Nodes that accept writes. 1 is right.", (),
-           _one(lambda seen: len(seen.status.primaries))),
-    Metric("haop_node_up", "Whether the server of a node answers.", _NODE, lambda seen: (
-        ({"node": node.name}, float(isinstance(node, Reachable))) for node in seen.status.nodes)),
-    Metric("haop_node_primary", "Whether a node that answers is a primary.", _NODE,
-           _servers(lambda server: float(server.role is Role.PRIMARY))),
-    Metric("haop_standby_streaming", "Whether a node that is not the primary streams from it.", _NODE,
-           _standbys(lambda seen, name: float(seen.status.streams(name)))),
-    Metric("haop_replication_lag_bytes", "WAL that the primary has written and a standby has not replayed.", _NODE,
-           _standbys(_lag_bytes)),
-    Metric("haop_replication_lag_seconds", "Age of the last replayed transaction, while a standby has more.",
-           _NODE, _servers(_lag_seconds)),
-    Metric("haop_synchronous_standbys", "With durability sync: standbys that confirm each commit.", (),
-           _one(_synchronous)),
-    Metric("haop_wal_position_bytes_total", "End of the WAL: written by a primary, replayed by a standby.", _NODE,
-           _servers(lambda server: server.lsn.position)),
+    Metric(
+        "haop_primaries", "Nodes that accept writes. 1 is right.", (), _one(lambda seen: len(seen.status.primaries))
+    ),
+    Metric(
+        "haop_node_up",
+        "Whether the server of a node answers.",
+        _NODE,
+        lambda seen: (({"node": node.name}, float(isinstance(node, Reachable))) for node in seen.status.nodes),
+    ),
+    Metric(
+        "haop_node_primary",
+        "Whether a node that answers is a primary.",
+        _NODE,
+        _servers(lambda server: float(server.role is Role.PRIMARY)),
+    ),
+    Metric(
+        "haop_standby_streaming",
+        "Whether a node that is not the primary streams from it.",
+        _NODE,
+        _standbys(lambda seen, name: float(seen.status.streams(name))),
+    ),
+    Metric(
+        "haop_replication_lag_bytes",
+        "WAL that the primary has written and a standby has not replayed.",
+        _NODE,
+        _standbys(_lag_bytes),
+    ),
+    Metric(
+        "haop_replication_lag_seconds",
+        "Age of the last replayed transaction, while a standby has more.",
+        _NODE,
+        _servers(_lag_seconds),
+    ),
+    Metric(
+        "haop_synchronous_standbys", "With durability sync: standbys that confirm each commit.", (), _one(_synchronous)
+    ),
+    Metric(
+        "haop_wal_position_bytes_total",
+        "End of the WAL: written by a primary, replayed by a standby.",
+        _NODE,
+        _servers(lambda server: server.lsn.position),
+    ),
     Metric("haop_slot_active", "Whether a replication slot is in use.", ("node", "slot"), _slots("active")),
-    Metric("haop_slot_retained_bytes", "WAL that a replication slot keeps.", ("node", "slot"),
-           _slots("retained_bytes")),
+    Metric(
+        "haop_slot_retained_bytes", "WAL that a replication slot keeps.", ("node", "slot"), _slots("retained_bytes")
+    ),
     Metric("haop_connections", "Sessions of clients.", _NODE, _vitals(lambda vitals: vitals.connections)),
-    Metric("haop_connections_limit", "Sessions that clients may have.", _NODE,
-           _vitals(lambda vitals: vitals.connections_limit)),
+    Metric(
+        "haop_connections_limit",
+        "Sessions that clients may have.",
+        _NODE,
+        _vitals(lambda vitals: vitals.connections_limit),
+    ),
     Metric("haop_commits_total", "Committed transactions.", _NODE, _vitals(lambda vitals: vitals.commits)),
-    Metric("haop_deadlocks_total", "Deadlocks that PostgreSQL has ended.", _NODE,
-           _vitals(lambda vitals: vitals.deadlocks)),
-    Metric("haop_oldest_transaction_seconds", "Age of the oldest open transaction of a client.", _NODE,
-           _vitals(lambda vitals: vitals.oldest_transaction_seconds)),
-    Metric("haop_transaction_id_age", "Transactions since the oldest unfrozen one; at 2 billion, writes end.", _NODE,
-           _vitals(lambda vitals: vitals.transaction_id_age)),
-    Metric("haop_checkpoints_total", "Checkpoints by cause: timed, or requested because there was much WAL.",
-           ("node", "cause"), lambda seen: (
-               ({"node": name, "cause": cause}, getattr(vitals, f"checkpoints_{cause}"))
-               for name, vitals in seen.vitals.items() for cause in ("timed", "requested"))),
-    Metric("haop_archive_command_failing", "Whether archive_command has failed for the last WAL file.", _NODE,
-           _servers(lambda server: float(bool(server.archiving and server.archiving.failing)))),
-    Metric("haop_disk_free_bytes", "Free space on the disk of a node's data; at most a minute old.", _NODE,
-           _disks("free_bytes")),
+    Metric(
+        "haop_deadlocks_total", "Deadlocks that PostgreSQL has ended.", _NODE, _vitals(lambda vitals: vitals.deadlocks)
+    ),
+    Metric(
+        "haop_oldest_transaction_seconds",
+        "Age of the oldest open transaction of a client.",
+        _NODE,
+        _vitals(lambda vitals: vitals.oldest_transaction_seconds),
+    ),
+    Metric(
+        "haop_transaction_id_age",
+        "Transactions since the oldest unfrozen one; at 2 billion, writes end.",
+        _NODE,
+        _vitals(lambda vitals: vitals.transaction_id_age),
+    ),
+    Metric(
+        "haop_checkpoints_total",
+        "Checkpoints by cause: timed, or requested because there was much WAL.",
+        ("node", "cause"),
+        lambda seen: (
+            ({"node": name, "cause": cause}, getattr(vitals, f"checkpoints_{cause}"))
+            for name, vitals in seen.vitals.items()
+            for cause in ("timed", "requested")
+        ),
+    ),
+    Metric(
+        "haop_archive_command_failing",
+        "Whether archive_command has failed for the last WAL file.",
+        _NODE,
+        _servers(lambda server: float(bool(server.archiving and server.archiving.failing))),
+    ),
+    Metric(
+        "haop_disk_free_bytes",
+        "Free space on the disk of a node's data; at most a minute old.",
+        _NODE,
+        _disks("free_bytes"),
+    ),
     Metric("haop_disk_size_bytes", "Size of that disk.", _NODE, _disks("size_bytes")),
-    Metric("haop_certificate_expiry_timestamp_seconds", "When the certificate of a server ends.", ("server",),
-           _certificates),
-    Metric("haop_guard_paused", "Whether an operator has paused the automatic failover.", (),
-           _one(lambda seen: float(seen.paused))),
+    Metric(
+        "haop_certificate_expiry_timestamp_seconds",
+        "When the certificate of a server ends.",
+        ("server",),
+        _certificates,
+    ),
+    Metric(
+        "haop_guard_paused",
+        "Whether an operator has paused the automatic failover.",
+        (),
+        _one(lambda seen: float(seen.paused)),
+    ),
     Metric("haop_failovers_total", "Failovers, by who caused them and how they ended.", ("by", "outcome"), _failovers),
-    Metric("haop_last_failover_timestamp_seconds", "When the last failover ended well.", (),
-           _one(lambda seen: _seconds(seen.failed_over_at))),
-    Metric("haop_last_drill_timestamp_seconds", "When the last drill was run.", (),
-           _one(lambda seen: _seconds(seen.drilled_at))),
+    Metric(
+        "haop_last_failover_timestamp_seconds",
+        "When the last failover ended well.",
+        (),
+        _one(lambda seen: _seconds(seen.failed_over_at)),
+    ),
+    Metric(
+        "haop_last_drill_timestamp_seconds",
+        "When the last drill was run.",
+        (),
+        _one(lambda seen: _seconds(seen.drilled_at)),
+    ),
     Metric("haop_last_drill_passed", "Whether it met its objectives.", (), _drill("passed")),
-    Metric("haop_last_drill_write_recovery_seconds", "For how long writes failed in it.", (),
-           _drill("write_recovery_seconds")),
+    Metric(
+        "haop_last_drill_write_recovery_seconds",
+        "For how long writes failed in it.",
+        (),
+        _drill("write_recovery_seconds"),
+    ),
     Metric("haop_last_drill_lost_writes", "Acknowledged writes that it lost.", (), _drill("lost_writes")),
-    Metric("haop_pooler_clients_active", "Clients of a pool that do not wait; at most a minute old.", _POOL,
-           _pools("cl_active")),
+    Metric(
+        "haop_pooler_clients_active",
+        "Clients of a pool that do not wait; at most a minute old.",
+        _POOL,
+        _pools("cl_active"),
+    ),
     Metric("haop_pooler_clients_waiting", "Those that wait for a session of a server.", _POOL, _pools("cl_waiting")),
     Metric("haop_pooler_longest_wait_seconds", "For how long the first of them has waited.", _POOL, _pools("maxwait")),
     Metric("haop_pooler_servers_active", "Sessions of a server that clients use.", _POOL, _pools("sv_active")),
-    Metric("haop_last_backup_timestamp_seconds", "When the newest usable backup began, if they are scheduled.", (),
-           lambda seen: _backups("newest")(seen) if _scheduled(seen) else ()),
+    Metric(
+        "haop_last_backup_timestamp_seconds",
+        "When the newest usable backup began, if they are scheduled.",
+        (),
+        lambda seen: _backups("newest")(seen) if _scheduled(seen) else (),
+    ),
     Metric("haop_archive_timestamp_seconds", "Until when all WAL is in the archive.", (), _backups("current")),
     Metric("haop_archive_free_bytes", "Free space on the disk of the archive.", (), _backups("free_bytes")),
-    Metric("haop_finding", "A problem that `haop status` shows; at most a minute old.", ("code", "severity", "node"),
-           _findings),
-)  # fmt: skip
+    Metric(
+        "haop_finding",
+        "A problem that `haop status` shows; at most a minute old.",
+        ("code", "severity", "node"),
+        _findings,
+    ),
+)
 
 
 def samples(metric: Metric, seen: Seen) -> Iterator[tuple[list[str], float]]:

@@ -104,9 +104,13 @@ class Watcher:
                 server, vitals[name] = self._patients[name].ask()
             except Unanswered as error:
                 return Unreachable(
-                    name=name, endpoint=endpoint, service=self._cluster.runtime.state(name), reason=error.message,
-                    kind=error.kind, code=error.code,
-                )  # fmt: skip
+                    name=name,
+                    endpoint=endpoint,
+                    service=self._cluster.runtime.state(name),
+                    reason=error.message,
+                    kind=error.kind,
+                    code=error.code,
+                )
             return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 
         observed = ClusterStatus(tuple(self._pool.map(ask, self._patients)), SYSTEM_CLOCK.now())
@@ -116,10 +120,15 @@ class Watcher:
         if time.monotonic() - self._looked_at >= scaled(_SELDOM_SECONDS) and not self._looking.locked():
             threading.Thread(target=self.look_closer, daemon=True).start()  # it may hang, as a network's disk does
         return Seen(
-            spec=self._cluster.project.spec, status=observed, vitals=vitals,
-            paused=guard_hold.paused(self._cluster.project) is not None, failovers=self._past.failovers.copy(),
-            failed_over_at=self._past.last, drilled_at=status.last_drill(self._cluster), closer=self._closer,
-        )  # fmt: skip
+            spec=self._cluster.project.spec,
+            status=observed,
+            vitals=vitals,
+            paused=guard_hold.paused(self._cluster.project) is not None,
+            failovers=self._past.failovers.copy(),
+            failed_over_at=self._past.last,
+            drilled_at=status.last_drill(self._cluster),
+            closer=self._closer,
+        )
 
     def _service(self, name: str) -> ServiceState:
         """Of a node that answers. What lasts until an operator acts is known from the closer look."""
@@ -160,10 +169,13 @@ class Watcher:
             places = {name: disks.place(self._cluster, name) for name in nodes}
             ends = certificate_ends.examine(self._cluster)
             self._closer = Closer(
-                assessment=found, backups=backups, pools=pooler.pools(self._cluster), drill=_drill(self._cluster),
+                assessment=found,
+                backups=backups,
+                pools=pooler.pools(self._cluster),
+                drill=_drill(self._cluster),
                 disks={**before, **{name: place for name, place in places.items() if isinstance(place, PlaceSeen)}},
                 certificates={name: end for name, end in ends.items() if isinstance(end, datetime)},
-            )  # fmt: skip
+            )
             self._seen_at = time.monotonic()
 
 

@@ -43,17 +43,19 @@ def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
         read_only = access.is_read_only(cluster.runtime.endpoint(primary), cluster.accounts.application)
     except Unanswered as error:
         yield Finding(
-            code="application-refused", severity=Severity.ERROR,
+            code="application-refused",
+            severity=Severity.ERROR,
             message=f"{spec.owner} cannot connect to {spec.database} on the primary {primary}: {error.message}",
             hint="apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
-        )  # fmt: skip
+        )
         return
     if read_only:
         yield Finding(
-            code="application-read-only", severity=Severity.ERROR,
+            code="application-read-only",
+            severity=Severity.ERROR,
             message=f"{spec.owner} cannot write to {spec.database}: default_transaction_read_only is on for it",
             hint=f"ALTER DATABASE {spec.database} or ALTER ROLE {spec.owner} RESET default_transaction_read_only",
-        )  # fmt: skip
+        )
 
 
 def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
@@ -64,10 +66,11 @@ def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
     with suppress(Unanswered):  # a finding of its own
         if pooling.is_superuser(cluster.runtime.endpoint(primary), cluster.accounts.admin, spec.owner):
             yield Finding(
-                code="pooler-superuser", severity=Severity.INFO,
+                code="pooler-superuser",
+                severity=Severity.INFO,
                 message=f"{spec.owner} cannot use the pooler: it is a superuser",
                 hint="connect to the endpoint (haop dsn --route endpoint) or to the nodes (haop dsn)",
-            )  # fmt: skip
+            )
             return
     if not isinstance(pooler := spec.sidecars.get(Pooler.name), Pooler):
         return  # over several hosts each listens on its own loopback interface
@@ -82,10 +85,12 @@ def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
     except Unanswered as error:
         why = error.message
     yield Finding(
-        code="pooler-refused", severity=Severity.ERROR, node=Pooler.name,
+        code="pooler-refused",
+        severity=Severity.ERROR,
+        node=Pooler.name,
         message=f"the application cannot write through the pooler: {why}",
         hint=f"create what it needs: haop up; see why: haop logs --node {Pooler.name}",
-    )  # fmt: skip
+    )
 
 
 def _roles(cluster: Cluster, primary: str) -> Iterator[Finding]:
@@ -96,7 +101,8 @@ def _roles(cluster: Cluster, primary: str) -> Iterator[Finding]:
         return  # it answered a moment ago: the next observation reports it
     for each in limited:
         yield Finding(
-            code="role-hindered", severity=Severity.ERROR,
+            code="role-hindered",
+            severity=Severity.ERROR,
             message=f"haop's role {each.role} has {', '.join(each.limits)}: its next connection may be refused",
             hint="remove these limits: haop up",
-        )  # fmt: skip
+        )

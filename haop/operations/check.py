@@ -64,9 +64,15 @@ class _Checking:
     """One run, against the nodes as they were observed."""
 
     def __init__(
-        self, cluster: Cluster, assessment: Assessment, primary: Reachable, progress: Progress, *,
-        contents: bool, patience: float,
-    ) -> None:  # fmt: skip
+        self,
+        cluster: Cluster,
+        assessment: Assessment,
+        primary: Reachable,
+        progress: Progress,
+        *,
+        contents: bool,
+        patience: float,
+    ) -> None:
         self.cluster, self.assessment, self.primary, self.progress = cluster, assessment, primary, progress
         self.status = status = assessment.status
         self.contents, self.patience = contents, patience
@@ -91,9 +97,12 @@ class _Checking:
             with step(f"compare the tables of {name} on all nodes, each at one WAL position") as tell:
                 checks += self.tables(name, readings, tell) if allows_connections else self.closed(name)
         return Checked(
-            at=self.status.at, primary=self.primary.name, checks=tuple(checks), readings=tuple(readings),
+            at=self.status.at,
+            primary=self.primary.name,
+            checks=tuple(checks),
+            readings=tuple(readings),
             findings=self.assessment.findings,
-        )  # fmt: skip
+        )
 
     def add_reader(self) -> None:
         """The first release had no role for reading tables, and its clusters are checked before any `haop up`."""
@@ -129,11 +138,12 @@ class _Checking:
         adopted = bool(self.cluster.project.spec.adopted)
         excess = judge_role(role, privileges.role_facts(self.primary.endpoint, self.admin, role, adopted=adopted))
         return Check(
-            check="replication-role", node=self.primary.name,
+            check="replication-role",
+            node=self.primary.name,
             outcome=Outcome.DIFFERENT if excess else Outcome.OK,
             evidence=f"{role}: {'; '.join(excess)}" if excess else f"{role} can replicate, and nothing else",
             hint=f"revoke it from {role} or PUBLIC: REVOKE CONNECT ON DATABASE ... FROM PUBLIC" if excess else None,
-        )  # fmt: skip
+        )
 
     def tls(self) -> Iterator[Check]:
         has_tls = self.cluster.runtime.tls
@@ -165,11 +175,14 @@ class _Checking:
             rules = proving.rules(node.endpoint, self.admin)
             weak = judge_rules(rules)
             return Check(
-                check="pg_hba", node=node.name, outcome=Outcome.DIFFERENT if weak else Outcome.OK,
+                check="pg_hba",
+                node=node.name,
+                outcome=Outcome.DIFFERENT if weak else Outcome.OK,
                 evidence="; ".join(weak) or f"{len(rules)} lines, each scram-sha-256 or reject",
                 hint="remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
-                if weak else None,
-            )  # fmt: skip
+                if weak
+                else None,
+            )
 
         yield from (self.run_check("pg_hba", node, has_strict_rules) for node in self.status.reachable)
         yield from self.unanswered("pg_hba")
@@ -179,9 +192,12 @@ class _Checking:
         for finding in self.assessment.findings:
             if finding.code in _FINDINGS_AS_CHECKS:
                 yield Check(
-                    check=finding.code, node=finding.node or self.primary.name, outcome=Outcome.DIFFERENT,
-                    evidence=finding.message, hint=finding.hint,
-                )  # fmt: skip
+                    check=finding.code,
+                    node=finding.node or self.primary.name,
+                    outcome=Outcome.DIFFERENT,
+                    evidence=finding.message,
+                    hint=finding.hint,
+                )
 
     def tables(self, database: str, readings: list[Reading], tell: Callable[[str], None]) -> Iterator[Check]:
         if not self.standbys:

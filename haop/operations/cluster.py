@@ -72,15 +72,22 @@ class Cluster:
         authority = self.project.tls / "ca.crt"
         own_network = isinstance(self.runtime, Unattended) and not spec.places
         surroundings = Surroundings(
-            cluster=spec.name, nodes=tuple(node.name for node in spec.nodes), database=spec.database, owner=spec.owner,
+            cluster=spec.name,
+            nodes=tuple(node.name for node in spec.nodes),
+            database=spec.database,
+            owner=spec.owner,
             places=tuple(
                 Endpoint(node.name, 5432) if own_network else self.runtime.endpoint(node.name) for node in spec.nodes
             ),
-            apart=own_network, image=node_image(spec), max_connections=max_connections(spec.parameters),
-            beside=spec.sidecars, secrets=self.secrets.values,
+            apart=own_network,
+            image=node_image(spec),
+            max_connections=max_connections(spec.parameters),
+            beside=spec.sidecars,
+            secrets=self.secrets.values,
             authority=authority.read_text(encoding="utf-8") if authority.exists() else "",
-            require_tls=spec.require_tls, certify=partial(_certificate, self.project.tls),
-        )  # fmt: skip
+            require_tls=spec.require_tls,
+            certify=partial(_certificate, self.project.tls),
+        )
         return {
             **nodes,
             **{name: replace(each.service(surroundings), name=name) for name, each in spec.sidecars.items()},

@@ -60,6 +60,8 @@ def _plan(cluster: Cluster, changes: Restarts) -> tuple[str, ...]:
 
 def _restart_needed(changes: Restarts) -> Finding:
     return Finding(
-        code=NEEDED, severity=Severity.INFO, message=f"not yet in effect: {'; '.join(changes.summary())}",
+        code=NEEDED,
+        severity=Severity.INFO,
+        message=f"not yet in effect: {'; '.join(changes.summary())}",
         hint="restart one node after the other: haop up --yes",
-    )  # fmt: skip
+    )

@@ -136,8 +136,11 @@ def end(site: Site) -> None:
 
 
 def _await_end(site: Site) -> None:
-    wait_until(lambda: not processes.lives(site.pid, site.process), deadline=_END_SECONDS,
-               waiting_for=f"the application (process {site.pid}) to end")  # fmt: skip
+    wait_until(
+        lambda: not processes.lives(site.pid, site.process),
+        deadline=_END_SECONDS,
+        waiting_for=f"the application (process {site.pid}) to end",
+    )
 
 
 def _folder(cluster: Cluster) -> Path:
@@ -153,8 +156,10 @@ def _environment(cluster: Cluster) -> Mapping[str, str]:
     """Has no secrets, and keeps Python from writing into the installation."""
     installation = Path(__file__).parents[2]
     return {
-        "DATABASE_URL_FILE": str(_url_file(cluster)), "PYTHONPATH": str(installation), "PYTHONDONTWRITEBYTECODE": "1",
-    }  # fmt: skip
+        "DATABASE_URL_FILE": str(_url_file(cluster)),
+        "PYTHONPATH": str(installation),
+        "PYTHONDONTWRITEBYTECODE": "1",
+    }
 
 
 def _answers(site: Site) -> bool:

@@ -89,9 +89,14 @@ def _kept(folder: Path) -> Kept:
     except (OSError, ValueError, TypeError, KeyError):
         meta, at = {}, datetime.fromtimestamp(folder.stat().st_mtime, UTC)
     return Kept(
-        name=folder.name, node=meta.get("node"), timeline=meta.get("timeline"), from_lsn=meta.get("from_lsn"),
-        to_lsn=meta.get("to_lsn"), kept_at=at, bytes=_bytes(folder),
-    )  # fmt: skip
+        name=folder.name,
+        node=meta.get("node"),
+        timeline=meta.get("timeline"),
+        from_lsn=meta.get("from_lsn"),
+        to_lsn=meta.get("to_lsn"),
+        kept_at=at,
+        bytes=_bytes(folder),
+    )
 
 
 def _segments(project: Project, kept: Kept, node: str) -> Iterator[Segment]:

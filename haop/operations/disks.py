@@ -47,6 +47,9 @@ def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | G
         return Gap(f"{node}: {problem}")
     block = disk.f_frsize
     return PlaceSeen(
-        filesystem=str(status.st_dev), free_bytes=disk.f_bavail * block, size_bytes=disk.f_blocks * block,
-        mode=status.st_mode & 0o777, owned=owned,
-    )  # fmt: skip
+        filesystem=str(status.st_dev),
+        free_bytes=disk.f_bavail * block,
+        size_bytes=disk.f_blocks * block,
+        mode=status.st_mode & 0o777,
+        owned=owned,
+    )

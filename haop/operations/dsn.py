@@ -46,9 +46,11 @@ def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_passwo
     """
     direct = target(cluster, read=read, network=network, show_password=show_password)
     return replace(
-        direct, hosts=(addresses.address(cluster.project.spec, read=read, network=network),), route="endpoint",
+        direct,
+        hosts=(addresses.address(cluster.project.spec, read=read, network=network),),
+        route="endpoint",
         connect_seconds=addresses.WAIT_SECONDS + CONNECT_SECONDS,
-    )  # fmt: skip
+    )
 
 
 def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
@@ -64,9 +66,12 @@ def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password
         raise Refused(f"{spec.owner} cannot use the pooler: it is a superuser", hint="use --route endpoint")
     place = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
     return replace(
-        direct, hosts=(place,), database=f"{spec.database}{READS if read else ''}", route="pooler",
+        direct,
+        hosts=(place,),
+        database=f"{spec.database}{READS if read else ''}",
+        route="pooler",
         connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
-    )  # fmt: skip
+    )
 
 
 def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:

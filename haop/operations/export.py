@@ -44,15 +44,24 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
     given = dict(spec.parameters)
     libraries = given.pop(_LIBRARIES, "").split(",")
     fixed = sorted(filter(_FIXED.match, given))
-    return rendering.manifest({
-        "name": spec.name, "postgres": spec.postgres, "database": spec.database, "owner": spec.owner,
-        "image": node_image(spec), "physical": physical, "instances": len(spec.nodes),
-        "gibibytes": max(5, math.ceil(3 * data / _GIB)), "sync": spec.durability is Durability.SYNC,
-        "parameters": {key: value for key, value in given.items() if key not in fixed},
-        "libraries": [name.strip() for name in libraries if name.strip()],
-        "left_out": fixed,
-        "places": ", ".join(map(str, places)),
-        "hosts": ",".join(place.host for place in places), "ports": ",".join(str(place.port) for place in places),
-        "user": cluster.secrets.replication_user if physical else spec.owner,
-        "key": "REPLICATION_PASSWORD" if physical else "DATABASE_PASSWORD",
-    })  # fmt: skip
+    return rendering.manifest(
+        {
+            "name": spec.name,
+            "postgres": spec.postgres,
+            "database": spec.database,
+            "owner": spec.owner,
+            "image": node_image(spec),
+            "physical": physical,
+            "instances": len(spec.nodes),
+            "gibibytes": max(5, math.ceil(3 * data / _GIB)),
+            "sync": spec.durability is Durability.SYNC,
+            "parameters": {key: value for key, value in given.items() if key not in fixed},
+            "libraries": [name.strip() for name in libraries if name.strip()],
+            "left_out": fixed,
+            "places": ", ".join(map(str, places)),
+            "hosts": ",".join(place.host for place in places),
+            "ports": ",".join(str(place.port) for place in places),
+            "user": cluster.secrets.replication_user if physical else spec.owner,
+            "key": "REPLICATION_PASSWORD" if physical else "DATABASE_PASSWORD",
+        }
+    )

@@ -25,10 +25,12 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     for node in compress(nodes, full):
         is_primary = node in status.primaries
         yield Finding(
-            code="disk-full", severity=Severity.ERROR, node=None if is_primary else node.name,
+            code="disk-full",
+            severity=Severity.ERROR,
+            node=None if is_primary else node.name,
             message=f"the disk of {node.name} is full: {'writes fail' if is_primary else 'its replication will stop'}",
             hint="make room on it, but delete nothing in pg_wal; to see what retains WAL: haop doctor",
-        )  # fmt: skip
+        )
 
 
 @contextmanager

@@ -40,9 +40,12 @@ def folded(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
 
 
 def events(
-    project: Project, *, since: datetime | None = None, last: int | None = None,
+    project: Project,
+    *,
+    since: datetime | None = None,
+    last: int | None = None,
     warn: Callable[[str], None] = lambda _: None,
-) -> Iterator[Event]:  # fmt: skip
+) -> Iterator[Event]:
     """The audit trail, with the unexpected exits of services, and over several hosts with the events in etcd.
 
     Args:

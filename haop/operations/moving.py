@@ -103,11 +103,16 @@ def _files(old: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
     assert made.places
     renamed = tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(made.nodes, 1))
     made = replace(
-        made, name=wishes.name or name_from(folder), database=spec.database, owner=spec.owner, nodes=renamed,
-        parameters=spec.parameters, places=replace(made.places, followers=names, allow=_clients(spec)),
+        made,
+        name=wishes.name or name_from(folder),
+        database=spec.database,
+        owner=spec.owner,
+        nodes=renamed,
+        parameters=spec.parameters,
+        places=replace(made.places, followers=names, allow=_clients(spec)),
         sync_strict=spec.sync_strict,
         compose=replace(made.compose, image=spec.compose.image),  # its extensions, and how it sorts text
-    )  # fmt: skip
+    )
     files = rendering.project(made)
     files[ENV] = _with_passwords_of((old.project.root / ENV).read_text(encoding="utf-8"), files[ENV])
     return files

@@ -67,9 +67,12 @@ def _drop_slots(cluster: Cluster, name: str) -> None:
     for node in observed.reachable:
         with connected(node.endpoint, cluster.accounts.admin) as link:
             wait_until(
-                partial(replication.drop_slot, link, slot_of(name)), deadline=30, pause=0.02,
-                waiting_for=f"{node.name} to release the slot of {name}", hint="haop up --prune",
-            )  # fmt: skip
+                partial(replication.drop_slot, link, slot_of(name)),
+                deadline=30,
+                pause=0.02,
+                waiting_for=f"{node.name} to release the slot of {name}",
+                hint="haop up --prune",
+            )
 
 
 def silence(cluster: Cluster, names: Sequence[str]) -> None:
@@ -82,12 +85,14 @@ def findings(names: Sequence[str]) -> tuple[Finding, ...]:
     """A finding for each orphan."""
     return tuple(
         Finding(
-            code="not-in-haop-toml", severity=Severity.INFO, node=name,
+            code="not-in-haop-toml",
+            severity=Severity.INFO,
+            node=name,
             message=f"{name} is not in haop.toml, but still exists",
             hint="remove it, with its data: haop up --prune; or add it to haop.toml again",
         )
         for name in names
-    )  # fmt: skip
+    )
 
 
 def _was_primary(cluster: Cluster, name: str) -> bool:

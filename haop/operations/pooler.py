@@ -94,12 +94,13 @@ def version_findings(package: str) -> tuple[Finding, ...]:
         return ()
     return (
         Finding(
-            code="pooler-prepared-statements", severity=Severity.WARNING,
+            code="pooler-prepared-statements",
+            severity=Severity.WARNING,
             message=f"prepared statements need PgBouncer 1.21 or newer: they fail with the installed {package}",
             hint="install a newer one, as from apt.postgresql.org; or turn them off in the driver "
             "(psycopg: prepare_threshold=None; JDBC: prepareThreshold=0)",
         ),
-    )  # fmt: skip
+    )
 
 
 def findings(cluster: Cluster) -> tuple[Finding, ...]:
@@ -128,8 +129,10 @@ def prepare(cluster: Cluster) -> None:
         with suppress(DeadlineExceeded):  # then `haop status` says why
             wait_until(
                 lambda: all(found.severity is Severity.INFO for found in access.through_pooler(cluster, primary.name)),
-                deadline=_READY_SECONDS, pause=0.1, waiting_for="the pooler",
-            )  # fmt: skip
+                deadline=_READY_SECONDS,
+                pause=0.1,
+                waiting_for="the pooler",
+            )
 
 
 @contextmanager

@@ -96,11 +96,15 @@ def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, st
     public = cluster.project.spec.compatibility.psql_superuser
     user = session.SUPERUSER if superuser else cluster.project.spec.owner
     return {
-        "PGHOST": endpoint.host, "PGPORT": str(endpoint.port), "PGUSER": user,
-        "PGDATABASE": cluster.project.spec.database, "PGAPPNAME": "haop psql", "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
+        "PGHOST": endpoint.host,
+        "PGPORT": str(endpoint.port),
+        "PGUSER": user,
+        "PGDATABASE": cluster.project.spec.database,
+        "PGAPPNAME": "haop psql",
+        "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
         "PGOPTIONS": session.options(session.interactive(superuser=superuser, public=public)),
         **(proof.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **proof.variables(None)}),
-    }  # fmt: skip
+    }
 
 
 @contextmanager

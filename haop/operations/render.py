@@ -104,8 +104,12 @@ def summary(names: Collection[str]) -> str:
     ('compose.yaml, node.sh, app/ (2 files)', 'app/ (3 files)')
     """
     folders = Counter(name.partition("/")[0] for name in names if "/" in name)
-    return ", ".join([*(name for name in names if "/" not in name),
-                      *(f"{folder}/ ({count} files)" for folder, count in folders.items())])  # fmt: skip
+    return ", ".join(
+        [
+            *(name for name in names if "/" not in name),
+            *(f"{folder}/ ({count} files)" for folder, count in folders.items()),
+        ]
+    )
 
 
 def _manifest(project: Project) -> dict[str, str]:

@@ -48,11 +48,13 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
     if begun := intent.read(cluster.project):
         findings += (
             Finding(
-                code="interrupted", severity=Severity.WARNING, node=begun.node,
+                code="interrupted",
+                severity=Severity.WARNING,
+                node=begun.node,
                 message=f"interrupted: {begun.summary}",
                 hint=f"repair the cluster: {begun.remedy}",
             ),
-        )  # fmt: skip
+        )
     findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
     findings += (*access.findings(cluster, status), *endpoint_findings.findings(cluster, status))
     findings += (*backup_findings.findings(cluster, status), *full_disk.findings(cluster, status))
@@ -68,33 +70,41 @@ def _guard(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     if (guard := guarding.running_guard(cluster.project)) is None:
         yield Finding(
-            code="guard-absent", severity=Severity.WARNING,
-            message="guard not running: no automatic failover", hint="start it: haop up",
-        )  # fmt: skip
+            code="guard-absent",
+            severity=Severity.WARNING,
+            message="guard not running: no automatic failover",
+            hint="start it: haop up",
+        )
         return
     if problem := guarding.runtime_problem(cluster.project, guard):
         yield Finding(
-            code="guard-no-runtime", severity=Severity.ERROR,
+            code="guard-no-runtime",
+            severity=Severity.ERROR,
             message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
             hint="restart it with this shell's environment: haop up; "
             "under systemd: haop guard uninstall, then haop guard install",
-        )  # fmt: skip
+        )
     if guarding.runs_older_code(guard):
         yield Finding(
-            code="guard-outdated", severity=Severity.INFO,
+            code="guard-outdated",
+            severity=Severity.INFO,
             message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
             hint="restart it: haop up; under systemd: haop guard install",
-        )  # fmt: skip
+        )
     if why := guarding.stalled(cluster.project, guard):
         yield Finding(
-            code="guard-stalled", severity=Severity.WARNING, message=f"guard not working: {why}",
+            code="guard-stalled",
+            severity=Severity.WARNING,
+            message=f"guard not working: {why}",
             hint="replace it: haop up",
-        )  # fmt: skip
+        )
     elif pause := guard_hold.paused(cluster.project):
         yield Finding(
-            code="guard-paused", severity=Severity.INFO if pause.until else Severity.WARNING,
-            message=f"the guard is paused {pause.summary}", hint="haop guard resume",
-        )  # fmt: skip
+            code="guard-paused",
+            severity=Severity.INFO if pause.until else Severity.WARNING,
+            message=f"the guard is paused {pause.summary}",
+            hint="haop guard resume",
+        )
 
 
 def _drills(cluster: Cluster) -> tuple[Finding, ...]:
@@ -107,11 +117,12 @@ def _drills(cluster: Cluster) -> tuple[Finding, ...]:
     production = cluster.project.spec.environment == "production"
     return (
         Finding(
-            code="drill-overdue", severity=Severity.INFO,
+            code="drill-overdue",
+            severity=Severity.INFO,
             hint="haop drill suite --allow-production" if production else "haop drill suite",
             message=f"a drill is overdue: {ago}, and haop.toml wants one every {elapsed_seconds(every)}",
         ),
-    )  # fmt: skip
+    )
 
 
 def _told(cluster: Cluster) -> tuple[Finding, ...]:
@@ -121,10 +132,12 @@ def _told(cluster: Cluster) -> tuple[Finding, ...]:
         return ()
     return (
         Finding(
-            code="nobody-told", severity=Severity.INFO,
-            message=f"alerts reach nobody: .env has no {ADDRESSES}", hint=EXAMPLES,
+            code="nobody-told",
+            severity=Severity.INFO,
+            message=f"alerts reach nobody: .env has no {ADDRESSES}",
+            hint=EXAMPLES,
         ),
-    )  # fmt: skip
+    )
 
 
 def last_drill(cluster: Cluster) -> datetime | None:

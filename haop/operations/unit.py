@@ -91,9 +91,11 @@ def install(project: Project) -> GuardProcess:
             _systemctl("restart", unit.name)
         _systemctl("enable", "--now", unit.name)
         return wait_until(
-            lambda: _found(project), deadline=_START_SECONDS, waiting_for="the guard to start",
+            lambda: _found(project),
+            deadline=_START_SECONDS,
+            waiting_for="the guard to start",
             hint=f"systemctl {'' if _system() else '--user '}status {unit.name}",
-        )  # fmt: skip
+        )
     except HaopError:
         if before is None:
             uninstall(project)

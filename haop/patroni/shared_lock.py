@@ -44,11 +44,14 @@ class SharedLock:
             lease = str(self._ask("lease/grant", {"TTL": _LEASE_SECONDS})["ID"])
             free = {"key": self._key, "target": "VERSION", "result": "EQUAL", "version": 0}
             value = b64encode(json.dumps(self._record).encode()).decode()
-            done = self._ask("kv/txn", {
-                "compare": [free],
-                "success": [{"request_put": {"key": self._key, "value": value, "lease": lease}}],
-                "failure": [{"request_range": {"key": self._key}}],
-            })  # fmt: skip
+            done = self._ask(
+                "kv/txn",
+                {
+                    "compare": [free],
+                    "success": [{"request_put": {"key": self._key, "value": value, "lease": lease}}],
+                    "failure": [{"request_range": {"key": self._key}}],
+                },
+            )
         except ConnectionFailed:
             return False
         if not done.get("succeeded"):

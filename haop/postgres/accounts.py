@@ -20,9 +20,11 @@ class Accounts:
     def admin(self) -> Login:
         """The superuser that is kept for haop."""
         return Login(
-            user="postgres", password=self._secrets.postgres_password,
-            ca=self._authority if self._authority.exists() else None, session=session.superuser(self._spec.postgres),
-        )  # fmt: skip
+            user="postgres",
+            password=self._secrets.postgres_password,
+            ca=self._authority if self._authority.exists() else None,
+            session=session.superuser(self._spec.postgres),
+        )
 
     @property
     def reader(self) -> Login:
@@ -39,6 +41,8 @@ class Accounts:
     def application(self) -> Login:
         """The owner of the application's database, as the application connects."""
         return Login(
-            user=self._spec.owner, password=self._secrets.database_password, database=self._spec.database,
+            user=self._spec.owner,
+            password=self._secrets.database_password,
+            database=self._spec.database,
             ca=self.admin.ca,
-        )  # fmt: skip
+        )

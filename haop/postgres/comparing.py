@@ -236,9 +236,12 @@ class TableComparison:
         try:
             link = self._link(node)
             wait_until(
-                lambda: replication.replayed(link, lsn), deadline=seconds, pause=0.001,
-                waiting_for=f"{node} to replay {lsn}", clock=self._clock,
-            )  # fmt: skip
+                lambda: replication.replayed(link, lsn),
+                deadline=seconds,
+                pause=0.001,
+                waiting_for=f"{node} to replay {lsn}",
+                clock=self._clock,
+            )
         except DeadlineExceeded:
             return False
         except psycopg.Error as error:

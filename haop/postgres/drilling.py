@@ -43,9 +43,11 @@ _TABLES = """
     CREATE TABLE haop_drill.accounts (id int PRIMARY KEY, balance bigint NOT NULL);
     INSERT INTO haop_drill.accounts VALUES (1, 0), (2, 0)"""
 _RIGHTS = (
-    "USAGE ON SCHEMA haop_drill", "INSERT, SELECT (id) ON haop_drill.writes",
-    "INSERT, SELECT, UPDATE (items) ON haop_drill.lists", "SELECT, UPDATE (balance) ON haop_drill.accounts",
-)  # fmt: skip
+    "USAGE ON SCHEMA haop_drill",
+    "INSERT, SELECT (id) ON haop_drill.writes",
+    "INSERT, SELECT, UPDATE (items) ON haop_drill.lists",
+    "SELECT, UPDATE (balance) ON haop_drill.accounts",
+)
 _KEY = token_bytes(32)
 
 

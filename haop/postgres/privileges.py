@@ -34,9 +34,11 @@ def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = F
         except ConnectionFailed as error:
             objects.append(f"objects in database {database}, which cannot be read ({error.message})")
     return RoleFacts(
-        attributes=frozenset(facts["attributes"]), member_of=tuple(facts["member_of"]), holds=tuple(objects),
+        attributes=frozenset(facts["attributes"]),
+        member_of=tuple(facts["member_of"]),
+        holds=tuple(objects),
         connects_to=tuple(facts["connects_to"]),
-    )  # fmt: skip
+    )
 
 
 def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:

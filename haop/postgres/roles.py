@@ -53,9 +53,12 @@ def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]
 def _disable_logging(connection: BoundedConnection) -> None:
     """Do not log the statements of this session, not even slow or failed ones: they contain verifiers."""
     for setting in (
-        "log_statement = 'none'", "log_min_duration_statement = -1", "log_min_duration_sample = -1",
-        "log_transaction_sample_rate = 0", "log_min_error_statement = panic",
-    ):  # fmt: skip
+        "log_statement = 'none'",
+        "log_min_duration_statement = -1",
+        "log_min_duration_sample = -1",
+        "log_transaction_sample_rate = 0",
+        "log_min_error_statement = panic",
+    ):
         connection.execute(f"SET {setting}")
 
 

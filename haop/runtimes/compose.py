@@ -124,9 +124,14 @@ class ComposeRuntime:
     ) -> Generator[bytes, None, None]:
         """In a container of its own, with the volumes and secrets of the node."""
         return container_scripts.run_apart(
-            self.stack.containers, service, arguments, say, data=self.stack.data, node=node,
+            self.stack.containers,
+            service,
+            arguments,
+            say,
+            data=self.stack.data,
+            node=node,
             folders={str(self.stack.project.stack): "/etc/haop"},
-        )  # fmt: skip
+        )
 
     def refresh(self, names: Sequence[str]) -> None:
         """Run the node script in the containers, which copies the secrets again."""
@@ -167,9 +172,16 @@ class ComposeRuntime:
         if state["Running"] and not state["Restarting"]:
             problem, remark = self._problem(name, found)
             return ServiceState(
-                State.RUNNING, fenced, remark, image, origin, lost, intruder, problem=problem,
+                State.RUNNING,
+                fenced,
+                remark,
+                image,
+                origin,
+                lost,
+                intruder,
+                problem=problem,
                 needs_rebuild=word == markers.STRANDED,  # Docker keeps restarting it
-            )  # fmt: skip
+            )
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if not is_node(self._spec, name):
             return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
@@ -183,9 +195,11 @@ class ComposeRuntime:
         data = container_version.find_data(self._spec, self.stack.containers, name, self.stack.data)
         fenced = self.stack.fence.keeps_back(name)
         return replace(
-            known, state=State.STOPPED if data else State.ABSENT, fenced=fenced,
+            known,
+            state=State.STOPPED if data else State.ABSENT,
+            fenced=fenced,
             needs_rebuild=fenced and markers.needs_rebuild(self.stack.fence.word(name)),
-        )  # fmt: skip
+        )
 
     def start(self, service: Service) -> None:
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""

@@ -42,5 +42,16 @@ def argv(
     options = [option for name, value in environment.items() for option in ("--env", f"{name}={value}")]
     keyboard = ("--interactive", "--tty", "--env", "TERM") if terminal else ("--interactive",)
     return (
-        "docker", "exec", *keyboard, *options, "--user", "postgres", container, "sh", "-c", _SCRIPT, "psql", *arguments,
-    )  # fmt: skip
+        "docker",
+        "exec",
+        *keyboard,
+        *options,
+        "--user",
+        "postgres",
+        container,
+        "sh",
+        "-c",
+        _SCRIPT,
+        "psql",
+        *arguments,
+    )

@@ -31,9 +31,15 @@ def run_script(containers: "Containers", service: Service, *arguments: str) -> s
 
 
 def run_apart(
-    containers: "Containers", service: Service, arguments: Sequence[str], say: Callable[[str], None], *,
-    data: PurePosixPath, node: str | None, folders: Mapping[str, str],
-) -> Generator[bytes, None, None]:  # fmt: skip
+    containers: "Containers",
+    service: Service,
+    arguments: Sequence[str],
+    say: Callable[[str], None],
+    *,
+    data: PurePosixPath,
+    node: str | None,
+    folders: Mapping[str, str],
+) -> Generator[bytes, None, None]:
     """In a container of its own, which ends with the generator. See `Repeatable`.
 
     Args:
@@ -52,7 +58,12 @@ def run_apart(
     place = data.with_name(f"{data.name}.{RESTORED}") if node else _APART
     more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # of the node
     return run_apart(
-        containers, service.image, ("sh", f"/etc/haop/{service.script}", *arguments), say,
-        environment={**service.environment, **more}, beside=node,
-        folders={**folders, service.volume.target: service.volume.target}, capabilities=service.capabilities,
-    )  # fmt: skip
+        containers,
+        service.image,
+        ("sh", f"/etc/haop/{service.script}", *arguments),
+        say,
+        environment={**service.environment, **more},
+        beside=node,
+        folders={**folders, service.volume.target: service.volume.target},
+        capabilities=service.capabilities,
+    )

@@ -116,9 +116,15 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
 
         with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
             for _ in run_apart(
-                containers, node_image(spec), ("sh", "-euc", _MOVE), say, folders={}, beside=name,
-                environment={"FROM": str(place), "TO": str(data)}, capabilities=("DAC_OVERRIDE", "FOWNER"),
-            ):  # fmt: skip
+                containers,
+                node_image(spec),
+                ("sh", "-euc", _MOVE),
+                say,
+                folders={},
+                beside=name,
+                environment={"FROM": str(place), "TO": str(data)},
+                capabilities=("DAC_OVERRIDE", "FOWNER"),
+            ):
                 pass
 
 

@@ -43,13 +43,22 @@ def begin(
     if not (found := stack.containers.inspect(node)):
         raise HaopError(f"{node} has no container", hint="haop up")
     order = {
-        "seconds": SECONDS, "ssh": reach.ssh_port(stack.host), "cut": cut, "sends": sends, "kill": kill, "self": FAULT,
+        "seconds": SECONDS,
+        "ssh": reach.ssh_port(stack.host),
+        "cut": cut,
+        "sends": sends,
+        "kill": kill,
+        "self": FAULT,
         "project": stack.containers.project,
-    }  # fmt: skip
+    }
     helper.run(
-        stack.containers, FAULT, found["Config"]["Image"], (*_PROGRAM, json.dumps(order)),
-        socket=stack.host.socket, capabilities=("NET_ADMIN",),
-    )  # fmt: skip
+        stack.containers,
+        FAULT,
+        found["Config"]["Image"],
+        (*_PROGRAM, json.dumps(order)),
+        socket=stack.host.socket,
+        capabilities=("NET_ADMIN",),
+    )
 
 
 def end(stack: HostStack) -> None:

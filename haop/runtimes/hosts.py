@@ -171,9 +171,14 @@ class HostsRuntime(BreakableHosts):
         folders = {f"{self._spec.name}_{service.name}-files": "/etc/haop"}
         secrets = {f"{self._spec.name}_{node}-files": "/run/secrets"} if node else {}
         return container_scripts.run_apart(
-            stack.containers, service, arguments, say, data=PurePosixPath(layout(self._spec.postgres).data), node=node,
+            stack.containers,
+            service,
+            arguments,
+            say,
+            data=PurePosixPath(layout(self._spec.postgres).data),
+            node=node,
             folders={**folders, **secrets},
-        )  # fmt: skip
+        )
 
     def refresh(self, names: Sequence[str]) -> None:
         """Nothing: services read their files when the engine tells them to."""

@@ -211,8 +211,10 @@ class LocalRuntime:
         self.resume(name)
         wait_until(  # an interrupted rewind would leave unusable data
             lambda: self._folders.word(name) != markers.REWINDING or not self.data.process(name),
-            deadline=seconds, waiting_for=f"the rewind of {name}", hint=f"haop logs --node {name}",
-        )  # fmt: skip
+            deadline=seconds,
+            waiting_for=f"the rewind of {name}",
+            hint=f"haop logs --node {name}",
+        )
         with suppress(psutil.NoSuchProcess):
             if process.name() == working_directory.SERVER:
                 process.send_signal(signal.SIGINT)
@@ -285,8 +287,10 @@ class LocalRuntime:
         with suppress(DeadlineExceeded):
             wait_until(
                 lambda: self.data.process(name) or log_files.is_complete(self._folders.home, name, self.run_as),
-                deadline=_LOG_SECONDS, pause=0.005, waiting_for=f"the log of {name}",
-            )  # fmt: skip
+                deadline=_LOG_SECONDS,
+                pause=0.005,
+                waiting_for=f"the log of {name}",
+            )
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False

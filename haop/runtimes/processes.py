@@ -197,9 +197,12 @@ def freeze(process: psutil.Process, name: str) -> None:
         with suppress(psutil.NoSuchProcess):
             child.suspend()
     wait_until(
-        lambda: paused(process) or not alive(process), deadline=10, pause=0.001,
-        waiting_for=f"{name} to pause", hint="a disk or network file system may hang",
-    )  # fmt: skip
+        lambda: paused(process) or not alive(process),
+        deadline=10,
+        pause=0.001,
+        waiting_for=f"{name} to pause",
+        hint="a disk or network file system may hang",
+    )
 
 
 def unfreeze(process: psutil.Process) -> None:

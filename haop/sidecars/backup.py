@@ -86,18 +86,28 @@ class Archive(Sidecar):
         ]
         secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": around.authority} if around.authority else {})}
         return Service(
-            name=self.name, image=around.image, script="backup.sh", port=self.port, listens_on=0,
+            name=self.name,
+            image=around.image,
+            script="backup.sh",
+            port=self.port,
+            listens_on=0,
             environment={
-                "HAOP_REPOSITORY": self.repository, "HAOP_BINDIR": "", "HAOP_SECRETS": _SECRETS,
-                "HAOP_REPLICATION_USER": users["REPLICATION"], "HAOP_MONITOR_USER": users["MONITOR"],
+                "HAOP_REPOSITORY": self.repository,
+                "HAOP_BINDIR": "",
+                "HAOP_SECRETS": _SECRETS,
+                "HAOP_REPLICATION_USER": users["REPLICATION"],
+                "HAOP_MONITOR_USER": users["MONITOR"],
                 "HAOP_HOSTS": " ".join(place.host for place in around.places),
                 "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
-                "HAOP_TIMES": " ".join(self.times), "HAOP_FULL": f"{self.full_seconds:.0f}",
+                "HAOP_TIMES": " ".join(self.times),
+                "HAOP_FULL": f"{self.full_seconds:.0f}",
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
                 "HAOP_MINIMUM": str(self.minimum),
-                "HAOP_TRY": f"{self.try_seconds:.0f}", "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",
+                "HAOP_TRY": f"{self.try_seconds:.0f}",
+                "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
-            volume=Volume(target=self.repository, source=self.repository), capabilities=_CAPABILITIES,
+            volume=Volume(target=self.repository, source=self.repository),
+            capabilities=_CAPABILITIES,
             stop_signal="SIGTERM",
-        )  # fmt: skip
+        )

@@ -60,22 +60,36 @@ class PrimaryEndpoint(Sidecar):
         dockerfile, scripts = shipped("compose") / "endpoint" / "Dockerfile", shipped("templates") / "endpoint"
         own = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
-            name=self.name, image=built("haop-endpoint", dockerfile, base=around.image), build="./endpoint",
-            arguments={"BASE": around.image}, files={"endpoint/Dockerfile": dockerfile}, script=self.templates[0],
-            user=_USER, reloads=True, reaps=True, stop_signal="SIGINT", is_guest=bool(self.guest_of),
-            address=self.settings.listen, port=self.port, listens_on=INNER_PORT, aliases=(self.alias,),
+            name=self.name,
+            image=built("haop-endpoint", dockerfile, base=around.image),
+            build="./endpoint",
+            arguments={"BASE": around.image},
+            files={"endpoint/Dockerfile": dockerfile},
+            script=self.templates[0],
+            user=_USER,
+            reloads=True,
+            reaps=True,
+            stop_signal="SIGINT",
+            is_guest=bool(self.guest_of),
+            address=self.settings.listen,
+            port=self.port,
+            listens_on=INNER_PORT,
+            aliases=(self.alias,),
             environment={
-                "HAOP_SECRETS": "/run/secrets", "HAOP_BINDIR": "", "HAOP_LEADS_TO": self.leads_to,
+                "HAOP_SECRETS": "/run/secrets",
+                "HAOP_BINDIR": "",
+                "HAOP_LEADS_TO": self.leads_to,
                 "HAOP_BIND": EVERY_ADDRESS if around.apart else " ".join(dict.fromkeys(own)),
                 "HAOP_PORT": str(INNER_PORT if around.apart else self.port),
                 "HAOP_ALLOW": " ".join(self.settings.allow),
                 "HAOP_CONNECTIONS": str(_WAITING * (2 + around.max_connections // _WAITING)),
-                "HAOP_WAIT": str(WAIT_SECONDS), "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
+                "HAOP_WAIT": str(WAIT_SECONDS),
+                "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
                 # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("endpoint", scripts / "endpoint.sh.j2", scripts / "follow.lua.j2"),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
-        )  # fmt: skip
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

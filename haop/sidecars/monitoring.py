@@ -68,18 +68,26 @@ class Monitoring(Sidecar):
             }
         nodes = (f"{name}={place}" for name, place in zip(around.nodes, around.places, strict=True))
         return Service(
-            name=self.name, image=built("haop-monitoring", folder / "Dockerfile", folder / "monitor.py", rules),
-            build=f"./{self.name}", script="monitoring.sh", port=self.port, listens_on=PORT, user=_USER,
+            name=self.name,
+            image=built("haop-monitoring", folder / "Dockerfile", folder / "monitor.py", rules),
+            build=f"./{self.name}",
+            script="monitoring.sh",
+            port=self.port,
+            listens_on=PORT,
+            user=_USER,
             files={
-                f"{self.name}/Dockerfile": folder / "Dockerfile", f"{self.name}/monitor.py": folder / "monitor.py",
+                f"{self.name}/Dockerfile": folder / "Dockerfile",
+                f"{self.name}/monitor.py": folder / "monitor.py",
                 f"{self.name}/alerts.yml": rules,
             },
             folders={"../.haop/metrics": "/guard"} if around.apart else {},
             environment={
-                "HAOP_CLUSTER": around.cluster, "HAOP_LISTEN": "0.0.0.0" if around.apart else "127.0.0.1",  # noqa: S104 - in its container
+                "HAOP_CLUSTER": around.cluster,
+                "HAOP_LISTEN": "0.0.0.0" if around.apart else "127.0.0.1",  # noqa: S104 - in its container
                 "HAOP_PORT": str(PORT if around.apart else self.port),
                 "HAOP_NODES": " ".join(nodes) if self.exporter else "",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
-            volume=Volume(target="/data"), reaps=True,
-        )  # fmt: skip
+            volume=Volume(target="/data"),
+            reaps=True,
+        )

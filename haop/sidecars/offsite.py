@@ -92,17 +92,28 @@ class Offsite(Sidecar):
             raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)
         sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
         return Service(
-            name=self.name, image=self.image, script="offsite.sh", port=self.port, listens_on=0, user="root",
+            name=self.name,
+            image=self.image,
+            script="offsite.sh",
+            port=self.port,
+            listens_on=0,
+            user="root",
             environment={
-                "HAOP_REPOSITORY": archive.repository, "HAOP_SECRETS": "/run/secrets", "HAOP_STORE": self.store,
-                "HAOP_ENDPOINT": self.endpoint, "HAOP_REGION": self.region, "HAOP_LIMIT": self.limit, **sftp,
+                "HAOP_REPOSITORY": archive.repository,
+                "HAOP_SECRETS": "/run/secrets",
+                "HAOP_STORE": self.store,
+                "HAOP_ENDPOINT": self.endpoint,
+                "HAOP_REGION": self.region,
+                "HAOP_LIMIT": self.limit,
+                **sftp,
                 # What the schedule removes is older.
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
-            volume=Volume(target=archive.repository, source=archive.repository), capabilities=_CAPABILITIES,
+            volume=Volume(target=archive.repository, source=archive.repository),
+            capabilities=_CAPABILITIES,
             stop_signal="SIGTERM",
-        )  # fmt: skip
+        )
 
 
 def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:

@@ -72,22 +72,33 @@ class Pooler(Sidecar):
             secrets |= {"ca.crt": around.authority, "server.crt": certificate, "server.key": key}
         dockerfile = shipped("compose") / "pgbouncer" / "Dockerfile"
         return Service(
-            name=self.name, image=built("haop-pgbouncer", dockerfile, base=around.image), build="./pgbouncer",
-            arguments={"BASE": around.image}, script="pooler.sh", user=_USER, reloads=True,
+            name=self.name,
+            image=built("haop-pgbouncer", dockerfile, base=around.image),
+            build="./pgbouncer",
+            arguments={"BASE": around.image},
+            script="pooler.sh",
+            user=_USER,
+            reloads=True,
             files={"pgbouncer/Dockerfile": dockerfile},
-            port=self.port, listens_on=PORT,
+            port=self.port,
+            listens_on=PORT,
             environment={
-                "HAOP_SECRETS": "/run/secrets", "HAOP_BINDIR": "", "HAOP_LISTEN": "*" if around.apart else "127.0.0.1",
+                "HAOP_SECRETS": "/run/secrets",
+                "HAOP_BINDIR": "",
+                "HAOP_LISTEN": "*" if around.apart else "127.0.0.1",
                 "HAOP_PORT": str(PORT if around.apart else self.port),
                 "HAOP_HOSTS": " ".join(place.host for place in around.places),
                 "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
-                "HAOP_TLS": "require" if around.require_tls else "allow", "HAOP_DATABASE": around.database,
+                "HAOP_TLS": "require" if around.require_tls else "allow",
+                "HAOP_DATABASE": around.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
                 # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("pooler.sh", shipped("templates") / "pooler.sh.j2"),
             },
-            secrets={PurePosixPath(name): text for name, text in secrets.items()}, stop_signal="SIGINT", reaps=True,
-        )  # fmt: skip
+            secrets={PurePosixPath(name): text for name, text in secrets.items()},
+            stop_signal="SIGINT",
+            reaps=True,
+        )
 
 
 def pool_size(max_connections: int, count: int) -> int:

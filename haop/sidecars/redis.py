@@ -44,7 +44,13 @@ class Redis(Sidecar):
     def service(self, around: Surroundings) -> Service:
         """The service; its password is in a file that only Redis can read."""
         return Service(
-            name=self.name, image=self.image, user="redis", script="redis.sh", port=self.port, listens_on=PORT,
+            name=self.name,
+            image=self.image,
+            user="redis",
+            script="redis.sh",
+            port=self.port,
+            listens_on=PORT,
             secrets={PurePosixPath("password"): f"{around.secrets['REDIS_PASSWORD']}\n"},
-            volume=Volume(target="/data"), health=HealthCheck(script="redis.sh", arguments=("health",), timeout="3s"),
-        )  # fmt: skip
+            volume=Volume(target="/data"),
+            health=HealthCheck(script="redis.sh", arguments=("health",), timeout="3s"),
+        )

@@ -118,13 +118,19 @@ class Web(Sidecar):
             files[PurePosixPath(path)] = f"{scheme}://{user}:{quote(password, safe='')}@{rest}"
         build = f"../{self.build}" if self.build else "./web"
         return Service(
-            name=self.name, image=self.image, build=None if self.image else build,
-            command=self.command, port=self.port, listens_on=self.listens_on, reaps=True,
+            name=self.name,
+            image=self.image,
+            build=None if self.image else build,
+            command=self.command,
+            port=self.port,
+            listens_on=self.listens_on,
+            reaps=True,
             capabilities=_CAPABILITIES if self.image or self.build else (),
             # The application's own variables override haop's.
-            environment={**environment, **self.environment}, secrets=files,
+            environment={**environment, **self.environment},
+            secrets=files,
             files={} if self.image or self.build else _demo(),
-        )  # fmt: skip
+        )
 
     def _wanted(self) -> set[str]:
         """The variables that the environment takes from `.env` without a default: `${NAME}`, `$NAME`."""

@@ -65,5 +65,7 @@ def _await_more(writers, what):
     before = [len(writes.acknowledged) for writes in writers]
     wait_until(
         lambda: all(len(writes.acknowledged) >= count + 3 for writes, count in zip(writers, before, strict=True)),
-        deadline=90, pause=0.05, waiting_for=what,
-    )  # fmt: skip
+        deadline=90,
+        pause=0.05,
+        waiting_for=what,
+    )

@@ -24,9 +24,14 @@ from tests.support import Quiet
 
 @contextmanager
 def archived(
-    runtime: str, *, postgres: int | None = None, nodes: int = 2, more: str = "times = []", durability: str = "async",
+    runtime: str,
+    *,
+    postgres: int | None = None,
+    nodes: int = 2,
+    more: str = "times = []",
+    durability: str = "async",
     guard: bool = False,
-) -> Iterator[Cluster]:  # fmt: skip
+) -> Iterator[Cluster]:
     """A running cluster with a repository; `more` are keys of its table. By default it takes no backup by itself."""
     with support.folder() as folder:
         made = support.make_project(
@@ -146,8 +151,9 @@ def compressed(cluster: Cluster, segment: str) -> Path:
     wal = repository(cluster) / "wal"
     wait_until(
         lambda: not (wal / segment).exists() and any(wal.glob(f"{segment}.[zg]*")),
-        deadline=60, waiting_for=f"{segment} to be compressed",
-    )  # fmt: skip
+        deadline=60,
+        waiting_for=f"{segment} to be compressed",
+    )
     return next(wal.glob(f"{segment}.[zg]*"))
 
 

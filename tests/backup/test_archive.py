@@ -168,9 +168,11 @@ def test_a_folder_with_other_files_stays_that_of_its_owner(runtime: str) -> None
         link.symlink_to(photos)
         (photos / "photo.jpg").write_text("me")
         for where, said in (
-            (photos, "has other files, such as photo.jpg"), (folder / "nowhere", "there is no folder"),
-            (made.project.root / ".haop", "shares a folder with the project"), (link, "is a symbolic link"),
-        ):  # fmt: skip
+            (photos, "has other files, such as photo.jpg"),
+            (folder / "nowhere", "there is no folder"),
+            (made.project.root / ".haop", "shares a folder with the project"),
+            (link, "is a symbolic link"),
+        ):
             text = (made.project.root / "haop.toml").read_text()
             (made.project.root / "haop.toml").write_text(f'{text}\n[backup]\nrepository = "{where}"\n')
             before = {path: path.stat().st_uid for path in folder.rglob("*")}
@@ -218,8 +220,9 @@ def test_backups_are_taken_by_themselves_and_the_slots_of_standbys_move(runtime:
         slot = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'haop_archive'"
         wait_until(
             lambda: support.sql(cluster, support.standby_of(cluster), slot) == [(True,)],
-            deadline=60, waiting_for="the slot on the standby",
-        )  # fmt: skip
+            deadline=60,
+            waiting_for="the slot on the standby",
+        )
         codes = {finding.code for finding in status.observe(cluster).findings}
         assert not codes & {"backup-failed", "backup-behind", "backup-unknown", "backup-untested"}
         assert BackupService.of(cluster).read().health.restorable

@@ -51,8 +51,10 @@ def test_a_full_repository_stops_no_write_and_loses_no_backup(runtime: str) -> N
                 support.sql(cluster, support.primary_of(cluster), "SELECT pg_switch_wal()")
             wait_until(
                 lambda: "backup-disk-full" in {finding.code for finding in status.observe(cluster).findings},
-                deadline=60, pause=0.5, waiting_for="the finding",
-            )  # fmt: skip
+                deadline=60,
+                pause=0.5,
+                waiting_for="the finding",
+            )
             done = backup.prune(BackupService.of(cluster), lambda _: None)
             assert not done
             assert restored(cluster, Target(time=before)) == {*range(1, 11)}
@@ -82,8 +84,10 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
             cluster.runtime.start(cluster.services()["backup"])
             wait_until(
                 lambda: any("No space" in line.message for line in cluster.runtime.logs(["backup"])),
-                deadline=60, pause=0.2, waiting_for="the service to find the disk full",
-            )  # fmt: skip
+                deadline=60,
+                pause=0.2,
+                waiting_for="the service to find the disk full",
+            )
             assert haop(*where, "down", "--volumes", "--yes").code == 0
             assert {path: path.read_bytes() for path in small} == small
             (home / "segment_size").write_bytes(b"")  # as a full disk has left it in format 2

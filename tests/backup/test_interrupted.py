@@ -53,8 +53,10 @@ def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
         running = beside.submit(BackupService.of(cluster).run, "try")
         wait_until(
             lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "tar")),
-            deadline=60, pause=0, waiting_for="a slice to end",
-        )  # fmt: skip
+            deadline=60,
+            pause=0,
+            waiting_for="a slice to end",
+        )
         (copy,) = programs(cluster, "tar")
         script = copy.parent()
         assert script

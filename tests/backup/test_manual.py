@@ -50,9 +50,15 @@ class Operator:
         try:
             os.write(keyboard, f"{answer}\n".encode())
             done = subprocess.run(
-                (Path(sys.executable).with_name("haop"), *words), cwd=self.cluster.project.root, stdin=terminal,
-                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300, check=False,
-            )  # fmt: skip
+                (Path(sys.executable).with_name("haop"), *words),
+                cwd=self.cluster.project.root,
+                stdin=terminal,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                timeout=300,
+                check=False,
+            )
         finally:
             os.close(keyboard)
             os.close(terminal)

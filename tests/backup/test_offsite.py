@@ -67,8 +67,9 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
         write(cluster, 1, 10)
         take(cluster)
         config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
-        config.write_text(f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{next(_COUNT)}"\n'
-                          f'endpoint = "{store.url}"\n')  # fmt: skip
+        config.write_text(
+            f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{next(_COUNT)}"\nendpoint = "{store.url}"\n'
+        )
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
         store.fault, store.clock_ahead, store.keeps = None, timedelta(), False
         again = Cluster.of(load(cluster.project.root))

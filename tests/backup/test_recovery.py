@@ -78,9 +78,11 @@ def test_what_cannot_be_restored_is_refused_with_what_can(runtime: str) -> None:
             Recovery.of_running(cluster, Target(), Quiet())
         take(cluster)
         for target in (
-            Target(time=datetime(2020, 1, 1, tzinfo=UTC)), Target(time=datetime(2100, 1, 1, tzinfo=UTC)),
-            Target(lsn=Lsn.parse("0/1000")), Target(lsn=Lsn.parse("FF/0")),
-        ):  # fmt: skip
+            Target(time=datetime(2020, 1, 1, tzinfo=UTC)),
+            Target(time=datetime(2100, 1, 1, tzinfo=UTC)),
+            Target(lsn=Lsn.parse("0/1000")),
+            Target(lsn=Lsn.parse("FF/0")),
+        ):
             with pytest.raises(Refused, match="cannot restore") as refused:
                 Recovery.of_running(cluster, target, Quiet())
             assert refused.value.hint

@@ -32,10 +32,15 @@ def server(runtime, folder):
     new_key(folder / "host")
     new_key(folder / "user")
     options = {
-        "ListenAddress": f"{host}:{port}", "HostKey": folder / "host", "AuthorizedKeysFile": folder / "user.pub",
-        "StrictModes": "no", "PidFile": "none", "Subsystem": "sftp internal-sftp", "ForceCommand": "internal-sftp",
+        "ListenAddress": f"{host}:{port}",
+        "HostKey": folder / "host",
+        "AuthorizedKeysFile": folder / "user.pub",
+        "StrictModes": "no",
+        "PidFile": "none",
+        "Subsystem": "sftp internal-sftp",
+        "ForceCommand": "internal-sftp",
         "PasswordAuthentication": "no",
-    }  # fmt: skip
+    }
     subprocess.run(("mkdir", "-p", "/run/sshd"), check=False)
 
     def listens():

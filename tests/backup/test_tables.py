@@ -263,8 +263,12 @@ def test_all_that_stays_out_is_said_and_nobody_gains_a_right(shared: Cluster, ha
     ask(shared, "DROP SCHEMA said CASCADE")
     out = restore(shared, haop, "said", *(f"--table=said.{name}" for name in ("files", "more", "part", "bait")))
     assert re.findall(r"\.(\w+) has (\d+) rows", out) == [
-        ("files", "1"), ("more", "1"), ("part", "1"), ("bait", "0"), ("secret", "0"),
-    ]  # fmt: skip
+        ("files", "1"),
+        ("more", "1"),
+        ("part", "1"),
+        ("bait", "0"),
+        ("secret", "0"),
+    ]
     assert set(re.findall("not restored: (.*)", out)) == {
         "dependent views: said.seen",
         "foreign keys: to_file on said.links",

@@ -148,8 +148,10 @@ def test_the_steps_of_the_readme_restore_a_chain(shared, folder):
             environment["PGPASSWORD"] = shared.secrets.postgres_password
             found = wait_until(
                 lambda: subprocess.run(psql, capture_output=True, text=True, check=False, **how).stdout,
-                deadline=60, pause=0.2, waiting_for="the restored server",
-            )  # fmt: skip
+                deadline=60,
+                pause=0.2,
+                waiting_for="the restored server",
+            )
         finally:
             server.terminate()
     assert {*map(int, found.split())} == rows(shared)

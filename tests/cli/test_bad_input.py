@@ -569,8 +569,11 @@ def disk(folder: Path, newest: Installation, monkeypatch: pytest.MonkeyPatch) ->
     where.mkdir()
 
     def sized(size: str) -> Path:
-        mount(*(("-o", f"remount,size={size}") if where.is_mount() else ("-t", "tmpfs", "-o", f"mode=755,size={size}")),
-              *(() if where.is_mount() else ("tmpfs",)), str(where))  # fmt: skip
+        mount(
+            *(("-o", f"remount,size={size}") if where.is_mount() else ("-t", "tmpfs", "-o", f"mode=755,size={size}")),
+            *(() if where.is_mount() else ("tmpfs",)),
+            str(where),
+        )
         return where
 
     try:

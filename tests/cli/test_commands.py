@@ -143,9 +143,25 @@ def test_haop_toml_loads_as_it_was_asked_for(haop: Haop, folder: Path) -> None:
     first = support.free_ports(3)
     oldest = support.available()[0]
     done = haop(
-        "init", "full", "--name", "orders", "--nodes", "3", "--durability", "sync", "--first-port", str(first),
-        "--postgres", str(oldest), "--database", "sales", "--runtime", "local", "--engine", "streaming",
-    )  # fmt: skip
+        "init",
+        "full",
+        "--name",
+        "orders",
+        "--nodes",
+        "3",
+        "--durability",
+        "sync",
+        "--first-port",
+        str(first),
+        "--postgres",
+        str(oldest),
+        "--database",
+        "sales",
+        "--runtime",
+        "local",
+        "--engine",
+        "streaming",
+    )
     assert done.code == 0, done.err
     spec = load(folder / "full").spec
     assert (spec.name, spec.postgres, spec.database, spec.owner) == ("orders", oldest, "sales", "sales")
@@ -205,8 +221,11 @@ def test_where_an_engine_answers_init_chooses_compose_and_says_why(haop: Haop, f
     require_compose()
     done = haop("init", "chosen")
     assert done.code == 0, done.err
-    assert re.search(r"^runtime compose: Docker [\d.]+\S* is running; to run without containers: --runtime local$",
-                     done.out, re.MULTILINE)  # fmt: skip
+    assert re.search(
+        r"^runtime compose: Docker [\d.]+\S* is running; to run without containers: --runtime local$",
+        done.out,
+        re.MULTILINE,
+    )
     assert load(folder / "chosen").spec.runtime == "compose"
     assert "services:" in (folder / "chosen" / "stack" / "compose.yaml").read_text()
     assert haop("-C", "chosen", "render", "--check").code == 0
@@ -424,9 +443,13 @@ def test_failover_and_rejoin_by_hand(haop: Haop, shop: Cluster) -> None:
     assert haop("-C", "shop", "status").code == 4
     plan = haop("-C", "shop", "failover", "--dry-run", "--json")
     assert json.loads(plan.out) == {
-        "schema": "haop.failover/1", "done": False, "old_primary": "db1", "new_primary": "db2", "fence": ["db1"],
+        "schema": "haop.failover/1",
+        "done": False,
+        "old_primary": "db1",
+        "new_primary": "db2",
+        "fence": ["db1"],
         "salvaged": [],
-    }  # fmt: skip
+    }
     assert "plan: fence db1, then promote db2" in haop("-C", "shop", "failover", "--dry-run").out
     assert not shop.runtime.state("db1").fenced, "a plan changes nothing"
     done = haop("-C", "shop", "failover", "--yes", "--json")
@@ -459,9 +482,8 @@ def on_a_terminal(*argv: str, cwd: Path, **environment: str) -> str:
     terminal, side = pty.openpty()
     with os.fdopen(terminal, "rb", buffering=0) as output:
         child = subprocess.Popen(
-            argv, cwd=cwd, stdin=side, stdout=side, stderr=side,
-            env={**kept, "TERM": "xterm-256color", **environment},
-        )  # fmt: skip
+            argv, cwd=cwd, stdin=side, stdout=side, stderr=side, env={**kept, "TERM": "xterm-256color", **environment}
+        )
         os.close(side)
         told = b""
         try:
@@ -560,8 +582,10 @@ def test_what_a_client_wrote_steers_no_terminal(haop: Haop, shop: Cluster) -> No
 def test_following_the_logs_sees_what_is_new(folder: Path, shop: Cluster) -> None:
     child = subprocess.Popen(
         [*HAOP, "-C", "shop", "logs", "-f", "--node", "db1", "--since", "1m"],
-        cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+        cwd=folder,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
     assert child.stdout
     assert child.stderr
     try:
@@ -626,8 +650,12 @@ def test_the_replication_role_replicates_and_does_nothing_else(shop: Cluster) ->
 
 def test_the_rewind_role_has_its_functions(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
-    functions = ("pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)", "pg_read_binary_file(text)",
-                 "pg_read_binary_file(text, bigint, bigint, boolean)")  # fmt: skip
+    functions = (
+        "pg_ls_dir(text, boolean, boolean)",
+        "pg_stat_file(text, boolean)",
+        "pg_read_binary_file(text)",
+        "pg_read_binary_file(text, bigint, bigint, boolean)",
+    )
     with connect_as(shop, primary, own.rewind_user, own.rewind_password) as link:
         for function in functions:
             question = "SELECT has_function_privilege(%s, 'EXECUTE')"

@@ -152,10 +152,15 @@ def test_libpq_django_and_sqlalchemy_really_connect(haop: Haop, shop: Cluster, r
     places = [value.split(":") for key, value in query if key == "host"]
     assert (url.scheme, url.hostname) == ("postgresql+psycopg", None)
     connects(
-        shop, read=read, user=url.username, password=unquote(url.password or ""), dbname=url.path.strip("/"),
-        host=",".join(host for host, _ in places), port=",".join(port for _, port in places),
+        shop,
+        read=read,
+        user=url.username,
+        password=unquote(url.password or ""),
+        dbname=url.path.strip("/"),
+        host=",".join(host for host, _ in places),
+        port=",".join(port for _, port in places),
         **{key: value for key, value in query if key != "host"},
-    )  # fmt: skip
+    )
 
 
 def test_pg_dump_of_a_standby_with_the_password_in_a_passfile(haop: Haop, folder: Path, shop: Cluster) -> None:
@@ -174,9 +179,13 @@ def test_pg_dump_of_a_standby_with_the_password_in_a_passfile(haop: Haop, folder
     with_variables = haop("-C", "shop", "dsn", "--read", "--format", "env", "--show-password").out
     environment = dict(word.split("=", 1) for word in shlex.split(with_variables))
     asked = subprocess.run(
-        (str(installation(15).bindir / "psql"), "-Atc", "SELECT pg_is_in_recovery()"), env=environment,
-        capture_output=True, text=True, check=True, timeout=60,
-    )  # fmt: skip
+        (str(installation(15).bindir / "psql"), "-Atc", "SELECT pg_is_in_recovery()"),
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=True,
+        timeout=60,
+    )
     assert asked.stdout == "t\n"
 
 
@@ -305,8 +314,16 @@ def test_permission_denied_names_the_setting(folder: Path, shop: Cluster) -> Non
 
 def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Cluster) -> None:
     script = "".join(f"SELECT {n};\n\\warn after {n}\n" for n in range(200))
-    done = subprocess.run((*HAOP, "psql", "--", "-XAt"), cwd=folder, input=script, text=True, timeout=60, check=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT)  # fmt: skip
+    done = subprocess.run(
+        (*HAOP, "psql", "--", "-XAt"),
+        cwd=folder,
+        input=script,
+        text=True,
+        timeout=60,
+        check=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
     assert done.stdout == "".join(f"{n}\nafter {n}\n" for n in range(200))
 
 

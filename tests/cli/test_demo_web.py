@@ -32,8 +32,15 @@ def demonstrated(folder: Path, *options: str) -> Iterator["subprocess.Popen[str]
     """The command at work, as from a terminal; its temporary folder lies in that of the test."""
     environment = {**os.environ, "TMPDIR": str(folder), "PYTHONUNBUFFERED": "1"}
     argv = (*HAOP, "demo", "--web", *options)
-    with subprocess.Popen(argv, env=environment, cwd=folder, text=True, stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:  # fmt: skip
+    with subprocess.Popen(
+        argv,
+        env=environment,
+        cwd=folder,
+        text=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as process:
         try:
             yield process
         finally:

@@ -39,9 +39,11 @@ CODES = {0, 1, 2, 3, 4, 5, 130}
 pytestmark = [pytest.mark.quick, pytest.mark.soak]
 INPUTS = 10_000 if os.environ.get("HAOP_SOAK") else 600
 FUZZED = settings(
-    max_examples=INPUTS // 4, deadline=None, database=None,
+    max_examples=INPUTS // 4,
+    deadline=None,
+    database=None,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow, HealthCheck.large_base_example],
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True)
@@ -111,11 +113,40 @@ def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> 
 # --- Mutations
 
 ODD = (
-    "", "0", "-1", "1e400", "nan", "-inf", "99999999999999999999", "1979-05-27T07:32:00Z", "07:32:00", "[]", "[[]]",
-    "{}", "{a = 1}", "true", '""', '"\\u0000"', '"../../x"', '"/"', "'a\"b'", '"a\\nb"', '"${HOME}"', '"ünï"',
-    "'''x'''", '"' + "x" * 3000 + '"', '"postgres"', '"pg_x"', '"10x"', "0x10", "1_0", '"\\ud83d"', "[1, 'a', {}]",
-    "\x00", "\ufeff",
-)  # fmt: skip
+    "",
+    "0",
+    "-1",
+    "1e400",
+    "nan",
+    "-inf",
+    "99999999999999999999",
+    "1979-05-27T07:32:00Z",
+    "07:32:00",
+    "[]",
+    "[[]]",
+    "{}",
+    "{a = 1}",
+    "true",
+    '""',
+    '"\\u0000"',
+    '"../../x"',
+    '"/"',
+    "'a\"b'",
+    '"a\\nb"',
+    '"${HOME}"',
+    '"ünï"',
+    "'''x'''",
+    '"' + "x" * 3000 + '"',
+    '"postgres"',
+    '"pg_x"',
+    '"10x"',
+    "0x10",
+    "1_0",
+    '"\\ud83d"',
+    "[1, 'a', {}]",
+    "\x00",
+    "\ufeff",
+)
 PRINTABLE = st.text(max_size=40).map(lambda text: json.dumps(text, ensure_ascii=False))  # a string of TOML, mostly
 ANYTHING = st.one_of(
     PRINTABLE, st.sampled_from(ODD), st.integers(-2, 70_000).map(str), st.floats().map(str), st.text(max_size=40)
@@ -165,12 +196,24 @@ def mutations(draw: Callable[[st.SearchStrategy[Any]], Any]) -> Callable[[str], 
     return mutate
 
 
-COMMANDS = st.sampled_from((
-    ("status", "--json"), ("up",), ("render",), ("render", "--check"), ("dsn",),
-    ("dsn", "--format", "django", "--show-password"), ("dsn", "--from", "network", "--format", "npgsql"),
-    ("events",), ("logs",), ("down",), ("failover", "--yes"), ("rejoin", "db1", "--yes"), ("psql", "db1"),
-    ("drill", "failover", "--yes"),
-))  # fmt: skip
+COMMANDS = st.sampled_from(
+    (
+        ("status", "--json"),
+        ("up",),
+        ("render",),
+        ("render", "--check"),
+        ("dsn",),
+        ("dsn", "--format", "django", "--show-password"),
+        ("dsn", "--from", "network", "--format", "npgsql"),
+        ("events",),
+        ("logs",),
+        ("down",),
+        ("failover", "--yes"),
+        ("rejoin", "db1", "--yes"),
+        ("psql", "db1"),
+        ("drill", "failover", "--yes"),
+    )
+)
 
 
 @seed(SEED)

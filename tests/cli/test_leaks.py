@@ -28,15 +28,19 @@ ODD = "@/%+ &=?#"  # has a form of its own in a URL
 # folders of mode 0700.
 MAY = {
     "local": {
-        "local/*/secrets/passfile": 0o600, "local/*/secrets/superuser_password": 0o600,
+        "local/*/secrets/passfile": 0o600,
+        "local/*/secrets/superuser_password": 0o600,
         "secrets/superuser_password": 0o600,
     },
     # In a folder that nobody else can enter; the files are mounted into containers, whose users have other numbers.
     "compose": {
-        "secrets/*/passfile": 0o444, "secrets/*/superuser_password": 0o444, "secrets/*/owner_password": 0o444,
-        "secrets/redis/password": 0o444, "secrets/superuser_password": 0o600,
+        "secrets/*/passfile": 0o444,
+        "secrets/*/superuser_password": 0o444,
+        "secrets/*/owner_password": 0o444,
+        "secrets/redis/password": 0o444,
+        "secrets/superuser_password": 0o600,
     },
-}  # fmt: skip
+}
 
 
 class Told:
@@ -91,9 +95,10 @@ def watched(secrets: dict[str, str]) -> Iterator[dict[str, str]]:
 def leaks(text: str, secrets: dict[str, str]) -> list[str]:
     """The secrets that are in it, as they are or as they would be in a URL or in JSON."""
     return [
-        key for key, value in secrets.items()
+        key
+        for key, value in secrets.items()
         if any(form in text for form in (value, quote(value, safe=""), quote(value), json.dumps(value)[1:-1]))
-    ]  # fmt: skip
+    ]
 
 
 @pytest.mark.core
@@ -117,9 +122,17 @@ def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
             report = told("-v", "drill", "failover", "--yes", "--json")
             assert json.loads(report.out)["new_primary"] == "db2"
             for command in (
-                ("status",), ("status", "--json"), ("events",), ("events", "--json"), ("logs",), ("logs", "--json"),
-                ("render", "--check", "--json"), ("dsn",), ("dsn", "--json"), ("rejoin", "db1", "--dry-run", "--json"),
-            ):  # fmt: skip
+                ("status",),
+                ("status", "--json"),
+                ("events",),
+                ("events", "--json"),
+                ("logs",),
+                ("logs", "--json"),
+                ("render", "--check", "--json"),
+                ("dsn",),
+                ("dsn", "--json"),
+                ("rejoin", "db1", "--dry-run", "--json"),
+            ):
                 told(*command)
             told("failover", "--dry-run", "--json", codes=(2,))
         assert shown == {}

@@ -65,8 +65,20 @@ def containers_of(stack: str) -> str:
 @pytest.mark.quick
 def test_every_command_and_exit_code_is_in_the_readme() -> None:
     text = README.read_text()
-    for word in ("init", "render", "up", "down", "status", "drill failover", "drill list", "drill heal", "failover",
-                 "rejoin", "logs", "demo"):  # fmt: skip
+    for word in (
+        "init",
+        "render",
+        "up",
+        "down",
+        "status",
+        "drill failover",
+        "drill list",
+        "drill heal",
+        "failover",
+        "rejoin",
+        "logs",
+        "demo",
+    ):
         assert f"`haop {word}" in text
     for code in (0, 1, 2, 3, 4, 5, 130):
         assert f"**{code}**" in text

@@ -50,9 +50,13 @@ def test_only_what_was_named_is_removed_and_only_when_confirmed(shop: Project, h
 
     before = names()
     for refused in (
-        ("db1-old",), (), ("db1-old", "../..", "--yes"), (".making-db1", "--yes"),
-        ("db1-old", "--older", "90d", "--yes"), ("--older", "soon", "--yes"),
-    ):  # fmt: skip
+        ("db1-old",),
+        (),
+        ("db1-old", "../..", "--yes"),
+        (".making-db1", "--yes"),
+        ("db1-old", "--older", "90d", "--yes"),
+        ("--older", "soon", "--yes"),
+    ):
         done = haop("-C", "shop", "salvage", "remove", *refused)
         assert done.code == 2, refused
         assert ("90d" if "soon" in refused else "hint: ") in done.err, refused

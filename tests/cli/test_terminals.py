@@ -34,16 +34,25 @@ def shop() -> Iterator[Cluster]:
 
 def run(shop: Cluster, terminal: str, *arguments: str) -> "subprocess.CompletedProcess[bytes]":
     environment = {**os.environ, **TERMINALS[terminal]}
-    return subprocess.run((*HAOP, *arguments), cwd=shop.project.root, env=environment, capture_output=True, check=False,
-                          timeout=240)  # fmt: skip
+    return subprocess.run(
+        (*HAOP, *arguments), cwd=shop.project.root, env=environment, capture_output=True, check=False, timeout=240
+    )
 
 
 @pytest.mark.parametrize("terminal", TERMINALS)
 def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
     for command in (
-        ("status",), ("check",), ("doctor",), ("up",), ("--verbose", "status"), ("guard", "status"), ("dsn",),
-        ("drill", "list"), ("render", "--check"), ("--help",),
-    ):  # fmt: skip
+        ("status",),
+        ("check",),
+        ("doctor",),
+        ("up",),
+        ("--verbose", "status"),
+        ("guard", "status"),
+        ("dsn",),
+        ("drill", "list"),
+        ("render", "--check"),
+        ("--help",),
+    ):
         done = run(shop, terminal, *command)
         assert_succeeded(" ".join(command), done)
         assert b"Traceback" not in done.stderr, done.stderr

@@ -41,12 +41,16 @@ def status() -> tuple[ClusterSpec, Assessment]:
     places = [Endpoint("127.0.0.1", node.port) for node in spec.nodes]
     senders = (Sender(application_name="db2", state="streaming", sync_state="potential"),)
     slots = tuple(slot(n, active=n == "db2", status="unreserved", retained=2**34 - 1) for n in ("db2", "db3"))
-    observed = ClusterStatus((
-        primary("db1", 0xFFFF_FFFF_FFFF, endpoint=places[0], timeline=12, lag_seconds=None, senders=senders,
-                slots=slots),
-        standby("db2", 1, endpoint=places[1], timeline=12, lag_seconds=12345.6, receiver=None),
-        unreachable("db3", "it does not answer", endpoint=places[2]),
-    ), NOW)  # fmt: skip
+    observed = ClusterStatus(
+        (
+            primary(
+                "db1", 0xFFFF_FFFF_FFFF, endpoint=places[0], timeline=12, lag_seconds=None, senders=senders, slots=slots
+            ),
+            standby("db2", 1, endpoint=places[1], timeline=12, lag_seconds=12345.6, receiver=None),
+            unreachable("db3", "it does not answer", endpoint=places[2]),
+        ),
+        NOW,
+    )
     return spec, Assessment(observed, (), Health.DEGRADED, {})
 
 
@@ -76,8 +80,9 @@ def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
     )
     text = drawn(width, check_table.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
     assert [row[:2] for row in rows(text, "write-refused", "replication-role")] == [
-        ["write-refused", "db2"], ["replication-role", "db2"],
-    ]  # fmt: skip
+        ["write-refused", "db2"],
+        ["replication-role", "db2"],
+    ]
     assert Outcome.NOT_COMPARED in text
 
 

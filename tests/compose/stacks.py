@@ -97,8 +97,9 @@ def run_out_of_memory(cluster: Cluster, node: str) -> None:
     ask("exec", container(cluster, node), "perl", "-e", _EAT)
     wait_until(
         lambda: (found := inspect(cluster, node)["State"])["StartedAt"] != before or not found["Running"],
-        deadline=60, waiting_for=f"{node} to be killed",
-    )  # fmt: skip
+        deadline=60,
+        waiting_for=f"{node} to be killed",
+    )
 
 
 def left(name: str) -> list[str]:

@@ -106,14 +106,29 @@ def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
     (folder / "password").write_text(f"{PASSWORD}\n")
     (folder / "init.sql").write_text(f"{ROWS} CREATE DATABASE reports; ALTER SYSTEM SET maintenance_work_mem = '96MB';")
     service = {
-        "image": "postgres:17", "restart": "unless-stopped", "ports": [f"127.0.0.1:{port}:5432"],
-        "environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD_FILE": "/run/secrets/password",
-                        "POSTGRES_INITDB_ARGS": "--no-sync"},
-        "command": ["-c", "work_mem=8MB", "-c", "shared_preload_libraries=pg_stat_statements", "-c",
-                    "pg_stat_statements.max=2000", "-c", "fsync=off", "-c", "DateStyle=SQL, DMY"],
-        "secrets": ["password"], "volumes": ["data:/var/lib/postgresql/data",
-                                             "./init.sql:/docker-entrypoint-initdb.d/init.sql:ro"],
-    }  # fmt: skip
+        "image": "postgres:17",
+        "restart": "unless-stopped",
+        "ports": [f"127.0.0.1:{port}:5432"],
+        "environment": {
+            "POSTGRES_USER": "shop",
+            "POSTGRES_PASSWORD_FILE": "/run/secrets/password",
+            "POSTGRES_INITDB_ARGS": "--no-sync",
+        },
+        "command": [
+            "-c",
+            "work_mem=8MB",
+            "-c",
+            "shared_preload_libraries=pg_stat_statements",
+            "-c",
+            "pg_stat_statements.max=2000",
+            "-c",
+            "fsync=off",
+            "-c",
+            "DateStyle=SQL, DMY",
+        ],
+        "secrets": ["password"],
+        "volumes": ["data:/var/lib/postgresql/data", "./init.sql:/docker-entrypoint-initdb.d/init.sql:ro"],
+    }
     stack = {"services": {"db": service}, "volumes": {"data": {}}, "secrets": {"password": {"file": "./password"}}}
     (folder / "compose.yaml").write_text(json.dumps(stack))
     compose = ("compose", "--project-name", name, "--file", str(folder / "compose.yaml"))

@@ -135,9 +135,14 @@ def test_an_engine_that_is_too_old(
     (None, ("Docker Compose v2 is not installed",)),
 ], ids=["missing", "too-old", "version-1", "no-docker-command"])  # fmt: skip
 def test_compose_that_cannot_be_used(
-    *, refused: Refusals, shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch, script: str | None,
+    *,
+    refused: Refusals,
+    shop: Cluster,
+    folder: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    script: str | None,
     says: tuple[str, ...],
-) -> None:  # fmt: skip
+) -> None:
     (programs := folder / "bin").mkdir()
     if script:
         (programs / "docker").write_text(f"#!/bin/sh\n{script}\n")
@@ -233,9 +238,18 @@ def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
         assert (renamed.code, told in renamed.err) == (2, True)
         config(one).write_text(config(one).read_text().replace('name = "renamed"', f'name = "{names[0]}"'))
         stacks.docker(
-            "run", "--rm", "--volume", f"{names[0]}_db2:/from:ro", "--volume", f"{names[1]}_db2:/to",
-            "--entrypoint", "sh", "postgres:18", "-c", "rm -rf /to/18 && cp -a /from/18 /to/18",
-        )  # fmt: skip
+            "run",
+            "--rm",
+            "--volume",
+            f"{names[0]}_db2:/from:ro",
+            "--volume",
+            f"{names[1]}_db2:/to",
+            "--entrypoint",
+            "sh",
+            "postgres:18",
+            "-c",
+            "rm -rf /to/18 && cp -a /from/18 /to/18",
+        )
         done = haop("-C", "two", "up")
         assert done.code == 2, done.err
         assert f"the volume {names[1]}_db2 belongs to another cluster (system identifier " in done.err

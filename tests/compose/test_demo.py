@@ -43,8 +43,11 @@ def test_it_is_built_from_what_haop_has(shop: Cluster, browser: Browser) -> None
     assert not render.compare(shop.project, shop.stack()).stale, "what was built is what haop renders"
     assert shop.secrets.database_password not in "".join(stacks.inspect(shop, "web")["Config"]["Env"])
     assert browser.get("/report/").status == 200
-    wait_until(lambda: stacks.inspect(shop, "web")["State"]["Health"]["Status"] == "healthy", deadline=60,
-               waiting_for="its health check")  # fmt: skip
+    wait_until(
+        lambda: stacks.inspect(shop, "web")["State"]["Health"]["Status"] == "healthy",
+        deadline=60,
+        waiting_for="its health check",
+    )
 
 
 @pytest.mark.parametrize("fault", ["kill", "cut"])

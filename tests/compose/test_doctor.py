@@ -27,9 +27,19 @@ def test_containers_that_were_made_otherwise_are_found_out(folder: Path) -> None
         stacks.compose(cluster, "up", "--no-start", "--no-deps", "db1", "db2", "redis")
         found = {finding.code: finding for finding in examine(load(cluster.project.root)).findings}
         expected = {
-            "port-open", "stop-too-hard", "restart-policy", "mount-wrong", "anonymous-volume", "health-check",
-            "password-inspected", "password-committed", "stack-edited", "image-floating", "single-host", "addon-down",
-        }  # fmt: skip
+            "port-open",
+            "stop-too-hard",
+            "restart-policy",
+            "mount-wrong",
+            "anonymous-volume",
+            "health-check",
+            "password-inspected",
+            "password-committed",
+            "stack-edited",
+            "image-floating",
+            "single-host",
+            "addon-down",
+        }
         assert not expected - set(found)
         assert "OLD of db" in found["password-inspected"].message
         file.write_text(right)

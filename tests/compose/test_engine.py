@@ -124,9 +124,12 @@ def test_a_container_that_ends_at_any_moment_is_looked_at_and_held_back(folder: 
     labels = {IDENTITY: "of this test", "com.docker.compose.project": folder.name, "com.docker.compose.service": "db1"}
     client = containers.client
     made = client.create_container(
-        "postgres:17", ["1000"], entrypoint=["sleep"], labels={**labels, "com.docker.compose.oneoff": "False"},
+        "postgres:17",
+        ["1000"],
+        entrypoint=["sleep"],
+        labels={**labels, "com.docker.compose.oneoff": "False"},
         host_config=client.create_host_config(binds=[f"{volume}:/kept"], network_mode="none"),
-    )["Id"]  # fmt: skip
+    )["Id"]
     try:
         with ThreadPoolExecutor() as pool, over_at_the_end() as over:
             looks = [pool.submit(until, over, lambda: containers.servers("db1"))]
@@ -164,9 +167,12 @@ def test_a_quick_program_is_heard_to_its_first_word(
         monkeypatch.setenv("DOCKER_HOST", address)
         containers = Containers(shop.project.spec.name, shop.secrets.cluster_id)
         done = run_inside(
-            containers.client, containers.id("db1"), ["sh", "-c", 'echo "$WORD"; id -un >&2; exit 3'],
-            user="postgres", variables={"WORD": "first"},
-        )  # fmt: skip
+            containers.client,
+            containers.id("db1"),
+            ["sh", "-c", 'echo "$WORD"; id -un >&2; exit 3'],
+            user="postgres",
+            variables={"WORD": "first"},
+        )
     assert done == (3, "first\n", "postgres\n")
 
 

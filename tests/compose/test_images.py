@@ -43,9 +43,15 @@ def shop():
 
 def test_init_scripts_have_the_functions_and_variables_of_the_official_image(shop):
     assert dict(support.sql(shop, "db2", "SELECT * FROM seen", database="shop")) == {
-        "unset variable": "", "after a restart": "19", "over loopback": "7MB", "option": "with a space",
-        "file_env": "from a file, the default", "nested": "shop", "password": "given", "after exit 0": "postgres",
-    }  # fmt: skip
+        "unset variable": "",
+        "after a restart": "19",
+        "over loopback": "7MB",
+        "option": "with a space",
+        "file_env": "from a file, the default",
+        "nested": "shop",
+        "password": "given",
+        "after exit 0": "postgres",
+    }
     assert support.sql(shop, "db2", "SELECT 1", database="second") == [(1,)]
     assert "\nlocal   all             all                                     scram-sha-256" in stacks.execute(
         shop, "db1", 'cat "$PGDATA/pg_hba.conf"'
@@ -113,7 +119,7 @@ def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(
             (0o700, "", "the user postgres cannot read /docker-entrypoint-initdb.d"),
             (0o755, "false\ntrue", "the init script /docker-entrypoint-initdb.d/1.sh failed"),
             (0o755, 'echo "shared_preload_libraries = x" >>"$PGDATA/postgresql.conf"', "PostgreSQL does not start"),
-        ):  # fmt: skip
+        ):
             home.chmod(mode)
             (home / "1.sh").write_text(text)
             done = haop("-C", "shop", "up")

@@ -83,9 +83,11 @@ def test_another_container_on_the_same_data_is_noticed(seen: ComposeRuntime, sta
     image = seen.stack.containers.inspect(standby)
     assert image
     made = client.create_container(
-        image["Image"], ["1000"], entrypoint=["sleep"],
+        image["Image"],
+        ["1000"],
+        entrypoint=["sleep"],
         host_config=client.create_host_config(binds=[f"{volume}:/data"], network_mode="none"),
-    )["Id"]  # fmt: skip
+    )["Id"]
     client.start(made)
     try:
         seen.stop(standby)

@@ -191,9 +191,10 @@ def test_a_fenced_primary_refuses_until_it_is_rejoined(folder: Path, haop: Haop)
             wait_until(lambda: "refuse: fenced" in stacks.log(cluster, "db1"), deadline=60, waiting_for="db1 to refuse")
             wait_until(lambda: cluster.engine.observe().primary, deadline=60, waiting_for="db2")
         wait_until(
-            lambda: "db1 does not answer: fenced" in haop("-C", "shop", "status").out, deadline=60,
+            lambda: "db1 does not answer: fenced" in haop("-C", "shop", "status").out,
+            deadline=60,
             waiting_for="status to say that db1 is fenced",
-        )  # fmt: skip
+        )
 
         done = haop("-C", "shop", "rejoin", "db1", "--yes")
         assert done.code == 0, done.err
@@ -219,8 +220,9 @@ def redis_says(port: int, *commands: str) -> str:
 @pytest.mark.parametrize("durability", ["async", "sync"])
 def test_a_new_cluster_boots_without_haop_and_up_finds_nothing_to_do(folder: Path, haop: Haop, durability: str) -> None:
     name, port = f"boot{random.randrange(10**6)}", support.free_ports(2)
-    made = haop("init", "shop", "--name", name, "--runtime", "compose", "--durability", durability, "--first-port",
-                str(port))  # fmt: skip
+    made = haop(
+        "init", "shop", "--name", name, "--runtime", "compose", "--durability", durability, "--first-port", str(port)
+    )
     assert made.code == 0, made.err
     support.awkward_passwords(folder / "shop")
     assert haop("-C", "shop", "render").code == 0
@@ -270,8 +272,12 @@ def health(cluster: Cluster, node: str) -> tuple[str, str]:
 
 
 def await_health(cluster: Cluster, node: str, word: str, told: str) -> None:
-    wait_until(lambda: health(cluster, node) == (word, told), deadline=stacks.SECONDS, pause=0.5,
-               waiting_for=f"{node} to be {word}: {told}")  # fmt: skip
+    wait_until(
+        lambda: health(cluster, node) == (word, told),
+        deadline=stacks.SECONDS,
+        pause=0.5,
+        waiting_for=f"{node} to be {word}: {told}",
+    )
 
 
 def a_check_that_is_killed_does_no_harm(cluster: Cluster) -> None:
@@ -281,8 +287,11 @@ def a_check_that_is_killed_does_no_harm(cluster: Cluster) -> None:
         chmod +x /tmp/slow/psql; PATH=/tmp/slow:$PATH sh /etc/haop/health.sh & sleep 0.5; kill -9 $!; wait"""
     with support.connect(cluster, "db1", cluster.accounts.admin) as connection:
         stacks.execute(cluster, "db1", slow, user="postgres")
-        wait_until(lambda: "untracked child process" in stacks.log(cluster, "db1"), deadline=stacks.SECONDS,
-                   waiting_for="the server to collect what is left of the check")  # fmt: skip
+        wait_until(
+            lambda: "untracked child process" in stacks.log(cluster, "db1"),
+            deadline=stacks.SECONDS,
+            waiting_for="the server to collect what is left of the check",
+        )
         assert connection.execute("SELECT 1").fetchone() == (1,)
 
 
@@ -303,8 +312,11 @@ def test_health_checks_know_the_role_and_a_standby_without_its_primary_is_not_we
         assert support.sql(cluster, "db2", "SELECT answer FROM kept") == []
         assert health(cluster, "db1") == ("healthy", "primary")
         support.containers(cluster).reconnect("db2")
-        wait_until(lambda: support.sql(cluster, "db2", "SELECT answer FROM kept") == ROWS, deadline=stacks.SECONDS,
-                   waiting_for="the row to arrive")  # fmt: skip
+        wait_until(
+            lambda: support.sql(cluster, "db2", "SELECT answer FROM kept") == ROWS,
+            deadline=stacks.SECONDS,
+            waiting_for="the row to arrive",
+        )
         await_health(cluster, "db2", "healthy", "standby, streaming")
 
 
@@ -389,8 +401,9 @@ def test_a_node_that_clones_from_a_primary_that_hangs_stops_when_asked(folder: P
         stacks.docker("rm", "--force", stacks.container(cluster, "db2"))
         stacks.docker("volume", "rm", f"{cluster.project.spec.name}_db2")
         stacks.compose(cluster, "up", "--detach", "--no-deps", "db2")
-        wait_until(lambda: "pg_basebackup -D" in commands(cluster, "db2"), deadline=60, pause=0.001,
-                   waiting_for="db2 to clone")  # fmt: skip
+        wait_until(
+            lambda: "pg_basebackup -D" in commands(cluster, "db2"), deadline=60, pause=0.001, waiting_for="db2 to clone"
+        )
         stacks.docker("pause", stacks.container(cluster, "db1"))
         assert "pg_basebackup -D" in commands(cluster, "db2")
         ends_by_itself(cluster, "db2")

@@ -55,10 +55,18 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
         places = {17: "pgdata", 18: "18/docker"}
         for node in ("db1", "db2"):  # where a haop without this check has put the data
             stacks.docker(
-                "run", "--rm", "--volume", f"{shop.project.spec.name}_{node}:/volume", "--workdir", "/volume",
-                "--entrypoint", "sh", "postgres:18", "-ec",
+                "run",
+                "--rm",
+                "--volume",
+                f"{shop.project.spec.name}_{node}:/volume",
+                "--workdir",
+                "/volume",
+                "--entrypoint",
+                "sh",
+                "postgres:18",
+                "-ec",
                 f"mkdir -p 18; mv {places[actual]} {places[declared]}; echo note >{places[declared]}.note",
-            )  # fmt: skip
+            )
         declare(shop, declared, f"postgres:{actual}")
         for command in (["up"], ["restart", "--yes"], ["rebuild", "db2", "--yes"], ["switchover", "--yes"]):
             done = haop("-C", "shop", *command)

@@ -141,9 +141,11 @@ def test_psql_within_the_container_where_the_machine_has_none(shop: Cluster, fol
     assert failed.code == 1
     assert 'column "pear" does not exist' in failed.err
     with subprocess.Popen(
-        (sys.executable, "-m", "haop", "psql", "-c", "SELECT pg_sleep(250), 'haop'"), cwd=shop.project.root,
-        env=environment, stdout=subprocess.DEVNULL,
-    ) as sleeping:  # fmt: skip
+        (sys.executable, "-m", "haop", "psql", "-c", "SELECT pg_sleep(250), 'haop'"),
+        cwd=shop.project.root,
+        env=environment,
+        stdout=subprocess.DEVNULL,
+    ) as sleeping:
         asleep = "SELECT pid FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep(250%'"
         wait_until(lambda: support.sql(shop, "db1", asleep), deadline=60, waiting_for="psql to sleep")
         shown = "\n".join(look(shop) for look, _ in SHOWN.values())
@@ -191,10 +193,19 @@ def test_asyncpg_on_a_python_that_verifies_strictly_connects(shop: Cluster, haop
     (folder / "dsn").write_text(told.out)
     ask = "SELECT current_user, pg_is_in_recovery(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
     answers = stacks.docker(
-        "run", "--rm", "--network", shop.project.spec.name, "--volume", f"{folder}:/client:ro",
-        "--volume", f"{shop.project.state / 'tls' / 'ca.crt'}:/run/secrets/ca.crt:ro", "python:3.13-slim",
-        "sh", "-c", f'set -a; . /client/dsn; exec python3 /client/ask.py "{ask}"',
-    )  # fmt: skip
+        "run",
+        "--rm",
+        "--network",
+        shop.project.spec.name,
+        "--volume",
+        f"{folder}:/client:ro",
+        "--volume",
+        f"{shop.project.state / 'tls' / 'ca.crt'}:/run/secrets/ca.crt:ro",
+        "python:3.13-slim",
+        "sh",
+        "-c",
+        f'set -a; . /client/dsn; exec python3 /client/ask.py "{ask}"',
+    )
     assert answers.splitlines() == ["shop False True"] * 2
 
 
@@ -286,9 +297,13 @@ def test_a_client_without_tls_is_refused_where_haop_toml_asks_for_it(shop: Clust
     endpoint, login = shop.runtime.endpoint(support.primary_of(shop)), shop.accounts.application
     with pytest.raises(psycopg.OperationalError, match="no encryption"):
         psycopg.connect(
-            host=endpoint.host, port=endpoint.port, user=login.user, password=login.password, dbname=login.database,
+            host=endpoint.host,
+            port=endpoint.port,
+            user=login.user,
+            password=login.password,
+            dbname=login.database,
             sslmode="disable",
-        )  # fmt: skip
+        )
     # Whether a server is ready is asked without TLS.
     word = first_response(endpoint, login.user, login.database)
     assert word

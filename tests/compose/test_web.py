@@ -49,8 +49,12 @@ def await_answer(cluster: Cluster) -> dict[str, Any]:
 
 
 def writes_to(cluster: Cluster, node: str) -> None:
-    wait_until(lambda: ask(cluster)["write"] == [node, "read-write", None], deadline=60, pause=0.2,
-               waiting_for=f"the application to write to {node}")  # fmt: skip
+    wait_until(
+        lambda: ask(cluster)["write"] == [node, "read-write", None],
+        deadline=60,
+        pause=0.2,
+        waiting_for=f"the application to write to {node}",
+    )
 
 
 def environment(cluster: Cluster) -> dict[str, str]:
@@ -163,8 +167,10 @@ def test_own_variables_take_values_from_env(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", change) as cluster:
         found = environment(cluster)
         assert {name: found[name] for name in ("GREETING", "PRICE", "DEBUG")} == {
-            "GREETING": "good morning, world", "PRICE": "$5", "DEBUG": "false",
-        }  # fmt: skip
+            "GREETING": "good morning, world",
+            "PRICE": "$5",
+            "DEBUG": "false",
+        }
 
 
 def test_a_variable_that_env_lacks_is_refused(folder: Path, haop: Haop) -> None:

@@ -26,12 +26,18 @@ class Clients:
         return [answer.json["id"] for _, answer in self.writes if answer.status == 200]
 
     def await_saved(self, since: float) -> None:
-        wait_until(lambda: any(at > since and answer.status == 200 for at, answer in self.writes), deadline=60,
-                   waiting_for="a page to save something")  # fmt: skip
+        wait_until(
+            lambda: any(at > since and answer.status == 200 for at, answer in self.writes),
+            deadline=60,
+            waiting_for="a page to save something",
+        )
 
     def await_read_from(self, node: str) -> None:
-        wait_until(lambda: self.reads and self.reads[-1][1].status == 200 and self.reads[-1][1].json["node"] == node,
-                   deadline=60, waiting_for=f"pages to be answered by {node}")  # fmt: skip
+        wait_until(
+            lambda: self.reads and self.reads[-1][1].status == 200 and self.reads[-1][1].json["node"] == node,
+            deadline=60,
+            waiting_for=f"pages to be answered by {node}",
+        )
 
 
 @contextmanager

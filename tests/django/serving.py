@@ -139,20 +139,40 @@ def served(
     told = {key: value for key, value in os.environ.items() if not key.startswith(("DATABASE_", "DJANGO_", "REDIS_"))}
     told |= urls(cluster) if cluster else {}
     told |= {
-        "DJANGO_SETTINGS_MODULE": f"{application}.settings", "PYTHONPATH": str(REPOSITORY), "PYTHONFAULTHANDLER": "1",
-        "TRIAL_DATABASES": json.dumps(databases or {}), "TRIAL_SETTINGS": json.dumps(settings or {}),
+        "DJANGO_SETTINGS_MODULE": f"{application}.settings",
+        "PYTHONPATH": str(REPOSITORY),
+        "PYTHONFAULTHANDLER": "1",
+        "TRIAL_DATABASES": json.dumps(databases or {}),
+        "TRIAL_SETTINGS": json.dumps(settings or {}),
         **(environment or {}),
-    }  # fmt: skip
+    }
     kind: tuple[str, ...] = ("uvicorn", f"{application}.asgi:application", "--port", str(port), "--no-access-log")
     if not asgi:
-        kind = ("gunicorn", f"{application}.wsgi", "--bind", f"127.0.0.1:{port}", "--worker-class", "gthread",
-                "--threads", str(threads), "--timeout", "60", "--graceful-timeout", "1",
-                "--no-control-socket")  # fmt: skip
+        kind = (
+            "gunicorn",
+            f"{application}.wsgi",
+            "--bind",
+            f"127.0.0.1:{port}",
+            "--worker-class",
+            "gthread",
+            "--threads",
+            str(threads),
+            "--timeout",
+            "60",
+            "--graceful-timeout",
+            "1",
+            "--no-control-socket",
+        )
     with tempfile.NamedTemporaryFile(prefix="haop-test-site-", suffix=".log") as log:
         process = subprocess.Popen(
-            (*python, "-m", *kind), cwd=folder, env=told, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+            (*python, "-m", *kind),
+            cwd=folder,
+            env=told,
+            stdout=log,
+            stderr=log,
+            stdin=subprocess.DEVNULL,
             start_new_session=True,
-        )  # fmt: skip
+        )
         made = Served(f"http://127.0.0.1:{port}", Path(log.name), process.pid)
         try:
             wait_until(lambda: _answers(made, process, live), deadline=60, waiting_for="the application to answer")
@@ -188,5 +208,8 @@ def _answers(made: Served, process: "subprocess.Popen[bytes]", path: str) -> boo
 
 def await_status(site: Served, expected: str) -> None:
     """The health endpoint says so; its answers are good for a second."""
-    wait_until(lambda: site.browser().get("/api/health/").json["status"] == expected, deadline=20,
-               waiting_for=f"{expected} to be told")  # fmt: skip
+    wait_until(
+        lambda: site.browser().get("/api/health/").json["status"] == expected,
+        deadline=20,
+        waiting_for=f"{expected} to be told",
+    )

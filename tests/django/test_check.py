@@ -74,13 +74,22 @@ def test_what_is_not_so_is_a_difference(plain: Cluster) -> None:
         (503, document("unavailable", "disconnected", "disconnected"), f"it cannot write, but {primary} is primary"),
         (200, document("degraded", "connected", "disconnected"), f"replica is disconnected, but {standby} can answer"),
         (503, document("unavailable", "connected", "connected"), f"{primary} is primary and answers"),
-        (200, document("healthy", "connected", "connected", routes=pinned, servers=[]),
-         f"it writes over a connection to {standby}"),
-        (200, document("healthy", "connected", "connected", servers=[{"host": place, "role": "primary"}]),
-         f"it reports {standby} as primary, but {standby} is standby"),
-        (200, document("healthy", "connected", "connected", servers=[{"host": place, "role": "unknown"}]),
-         f"it gets no answer from {standby}"),
-    ]  # fmt: skip
+        (
+            200,
+            document("healthy", "connected", "connected", routes=pinned, servers=[]),
+            f"it writes over a connection to {standby}",
+        ),
+        (
+            200,
+            document("healthy", "connected", "connected", servers=[{"host": place, "role": "primary"}]),
+            f"it reports {standby} as primary, but {standby} is standby",
+        ),
+        (
+            200,
+            document("healthy", "connected", "connected", servers=[{"host": place, "role": "unknown"}]),
+            f"it gets no answer from {standby}",
+        ),
+    ]
     for status, body, says in lies:
         with answering(status, body) as url:
             code, row = check(plain, url)

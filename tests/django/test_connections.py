@@ -171,15 +171,25 @@ def test_addresses_beside_names_and_a_service_file(plain: Cluster, folder: Path)
     """A statement that takes a while is no failure there, either."""
     host, _, place = urls(plain)["DATABASE_URL"].partition("@")
     ports = place.partition("/")[0].replace("127.0.0.1:", "")
-    told = {"host": "db1.invalid,db2.invalid", "hostaddr": "127.0.0.1,127.0.0.1", "port": ports, "dbname": "shop",
-            "user": "shop", "password": plain.secrets.database_password}  # fmt: skip
+    told = {
+        "host": "db1.invalid,db2.invalid",
+        "hostaddr": "127.0.0.1,127.0.0.1",
+        "port": ports,
+        "dbname": "shop",
+        "user": "shop",
+        "password": plain.secrets.database_password,
+    }
     sleep = 'print(json.dumps(ask("SELECT 1 FROM pg_sleep(4)")))'
     url = f"{host}@db1.invalid,db2.invalid/shop?hostaddr={told['hostaddr']}&port={ports}"
     assert said(plain, sleep, DATABASE_URL=url) == 1
     service = folder / "service.conf"
     service.write_text("[shop]\n" + "".join(f"{key}={value}\n" for key, value in told.items()))
-    found = said(plain, "print(json.dumps(ask('SELECT 1')))", DATABASE_URL="postgresql:///?service=shop&port=",
-                 PGSERVICEFILE=str(service))  # fmt: skip
+    found = said(
+        plain,
+        "print(json.dumps(ask('SELECT 1')))",
+        DATABASE_URL="postgresql:///?service=shop&port=",
+        PGSERVICEFILE=str(service),
+    )
     assert found == 1
 
 

@@ -25,9 +25,21 @@ def packages() -> Iterator[Path]:
     require_compose()
     wheels = (f"manylinux{kind}_{platform.machine()}" for kind in ("2014", "_2_17", "_2_28"))
     with support.folder() as folder:
-        argv = ("-m", "pip", "install", "--quiet", "--target", str(folder), "--python-version", VERSION,
-                "--only-binary=:all:", *(f"--platform={kind}" for kind in wheels),
-                "django>=6", "psycopg[binary,pool]", "gunicorn")  # fmt: skip
+        argv = (
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--target",
+            str(folder),
+            "--python-version",
+            VERSION,
+            "--only-binary=:all:",
+            *(f"--platform={kind}" for kind in wheels),
+            "django>=6",
+            "psycopg[binary,pool]",
+            "gunicorn",
+        )
         subprocess.run((sys.executable, *argv), check=True, capture_output=True, timeout=240)
         yield folder
 
@@ -36,10 +48,21 @@ def python(cluster: Cluster, packages: Path) -> tuple[str, ...]:
     """That Python, on this machine's network and with its files; what it is told is in the environment."""
     places = (REPOSITORY, packages, cluster.project.root)
     return (
-        "docker", "run", "--rm", "--name", NAME, "--network", "host", "--workdir", str(REPOSITORY),
-        *(f"--volume={place}:{place}:ro" for place in places), *(f"--env={name}" for name in PASSED_ON),
-        "--env=PYTHONDONTWRITEBYTECODE=1", IMAGE, "python",
-    )  # fmt: skip
+        "docker",
+        "run",
+        "--rm",
+        "--name",
+        NAME,
+        "--network",
+        "host",
+        "--workdir",
+        str(REPOSITORY),
+        *(f"--volume={place}:{place}:ro" for place in places),
+        *(f"--env={name}" for name in PASSED_ON),
+        "--env=PYTHONDONTWRITEBYTECODE=1",
+        IMAGE,
+        "python",
+    )
 
 
 def test_it_keeps_the_same_contract(shop: Cluster, packages: Path) -> None:

@@ -23,9 +23,14 @@ def manage(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]"
     told = {key: value for key, value in os.environ.items() if not key.startswith("DATABASE_")}
     told |= {"DJANGO_SETTINGS_MODULE": TRIAL, "PYTHONPATH": str(REPOSITORY), **environment}
     return subprocess.run(
-        (sys.executable, "-W", "error", "-m", "django", *argv), cwd=environment.get("PWD", REPOSITORY), env=told,
-        capture_output=True, text=True, timeout=120, check=False,
-    )  # fmt: skip
+        (sys.executable, "-W", "error", "-m", "django", *argv),
+        cwd=environment.get("PWD", REPOSITORY),
+        env=told,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
 
 
 @pytest.mark.quick
@@ -47,8 +52,11 @@ def test_with_sqlite_the_kit_does_nothing_and_says_so_once(folder: Path) -> None
 
 @pytest.mark.quick
 def test_an_image_is_built_without_a_database(folder: Path) -> None:
-    settings = {"STATIC_ROOT": str(folder / "static"), "STATIC_URL": "/static/",
-                "INSTALLED_APPS": ["django.contrib.staticfiles", "haop.django", "tests.django.trial"]}  # fmt: skip
+    settings = {
+        "STATIC_ROOT": str(folder / "static"),
+        "STATIC_URL": "/static/",
+        "INSTALLED_APPS": ["django.contrib.staticfiles", "haop.django", "tests.django.trial"],
+    }
     done = manage("collectstatic", "--noinput", PWD=str(folder), TRIAL_SETTINGS=json.dumps(settings))
     assert done.returncode == 0, done.stderr
     for command, code in (("check", 0), ("migrate", 1), ("dbshell", 1)):
@@ -80,19 +88,30 @@ def test_dbshell_goes_to_the_primary(plain: Cluster) -> None:
     psql = plain.runtime.binaries.psql if hasattr(plain.runtime, "binaries") else shutil.which("psql")
     if not psql:
         pytest.skip("psql is not on this machine")
-    ends = {alias: manage("dbshell", "--database", alias, "--", "-Atc", "SELECT pg_is_in_recovery()", **urls(plain))
-            for alias in ("default", "replica")}  # fmt: skip
+    ends = {
+        alias: manage("dbshell", "--database", alias, "--", "-Atc", "SELECT pg_is_in_recovery()", **urls(plain))
+        for alias in ("default", "replica")
+    }
     assert {alias: done.stdout.strip() for alias, done in ends.items()} == {"default": "f", "replica": "t"}
 
 
 def test_a_worker_reads_on_after_it_wrote(plain: Cluster, folder: Path) -> None:
     """Its tasks are clients of their own; what wrote in the same task reads from the primary or not at all."""
     old, standby = support.primary_of(plain), support.standby_of(plain)
-    settings = {"INSTALLED_APPS": ["django_q", "haop.django", "tests.django.trial"],
-                "Q_CLUSTER": {"sync": True, "orm": "default", "timeout": 60, "retry": 120}}  # fmt: skip
+    settings = {
+        "INSTALLED_APPS": ["django_q", "haop.django", "tests.django.trial"],
+        "Q_CLUSTER": {"sync": True, "orm": "default", "timeout": 60, "retry": 120},
+    }
     with ThreadPoolExecutor() as threads:
-        worker = threads.submit(python, plain, "-m", "tests.django.trial.tasks", str(folder),
-                                DJANGO_SETTINGS_MODULE=TRIAL, TRIAL_SETTINGS=json.dumps(settings))  # fmt: skip
+        worker = threads.submit(
+            python,
+            plain,
+            "-m",
+            "tests.django.trial.tasks",
+            str(folder),
+            DJANGO_SETTINGS_MODULE=TRIAL,
+            TRIAL_SETTINGS=json.dumps(settings),
+        )
         wait_until((folder / "reached").exists, deadline=60, waiting_for="the worker to have written")
         plain.runtime.kill(old)
         (folder / "go").touch()

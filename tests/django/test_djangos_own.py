@@ -53,8 +53,13 @@ def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]
     environment = {**os.environ, **urls(cluster), "PYTHONPATH": str(REPOSITORY)}
     done = subprocess.run(
         (sys.executable, "runtests.py", f"--settings={name}", "--parallel=1", *LABELS),
-        cwd=source, env=environment, capture_output=True, text=True, timeout=1200, check=False,
-    )  # fmt: skip
+        cwd=source,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=1200,
+        check=False,
+    )
     ran = re.search(r"^Ran (\d+) tests", done.stderr, re.MULTILINE)
     assert ran, done.stderr[-3000:]
     return int(ran[1]), set(re.findall(r"^(?:FAIL|ERROR): (.+)$", done.stderr, re.MULTILINE))

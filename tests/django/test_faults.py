@@ -84,8 +84,11 @@ def test_a_failback_moves_writes_and_reports_without_a_restart(shop: Cluster) ->
 
 
 def await_reports_from(site: Served, node: str) -> None:
-    wait_until(lambda: site.browser().get("/report").json["node"] == node, deadline=60,
-               waiting_for=f"reports to be answered by {node}")  # fmt: skip
+    wait_until(
+        lambda: site.browser().get("/report").json["node"] == node,
+        deadline=60,
+        waiting_for=f"reports to be answered by {node}",
+    )
 
 
 @pytest.mark.core
@@ -205,8 +208,11 @@ def test_a_transaction_never_reads_from_another_server(shop: Cluster, folder: Pa
     with served(shop) as site:
         answer = reached(site, "/atomic", folder)
         getattr(shop.runtime, fault)(old := support.primary_of(shop))
-        wait_until(lambda: any(node.name != old for node in shop.engine.observe().primaries), deadline=60,
-                   waiting_for="another primary")  # fmt: skip
+        wait_until(
+            lambda: any(node.name != old for node in shop.engine.observe().primaries),
+            deadline=60,
+            waiting_for="another primary",
+        )
         (folder / "go").touch()
         found = answer.result()
     assert found.status == 503

@@ -28,34 +28,57 @@ from tests.django.serving import Served, await_status, served
 
 WORD = {"enum": ["connected", "disconnected"]}
 SERVER = {
-    "type": "object", "additionalProperties": False,
+    "type": "object",
+    "additionalProperties": False,
     "required": ["host", "role", "name", "timeline", "position", "lag_bytes", "lag_seconds", "latency_ms", "error"],
     "properties": {
-        "host": {"type": "string"}, "role": {"enum": ["primary", "standby", "unknown"]},
-        "name": {"type": ["string", "null"]}, "timeline": {"type": ["integer", "null"], "minimum": 1},
-        "position": {"type": ["integer", "null"]}, "lag_bytes": {"type": ["integer", "null"], "minimum": 0},
+        "host": {"type": "string"},
+        "role": {"enum": ["primary", "standby", "unknown"]},
+        "name": {"type": ["string", "null"]},
+        "timeline": {"type": ["integer", "null"], "minimum": 1},
+        "position": {"type": ["integer", "null"]},
+        "lag_bytes": {"type": ["integer", "null"], "minimum": 0},
         "lag_seconds": {"type": ["number", "null"], "minimum": 0},
-        "latency_ms": {"type": ["number", "null"], "minimum": 0}, "error": {"type": ["string", "null"]},
-        "started_at": {"type": ["string", "null"]}, "full": {"type": "boolean"},
+        "latency_ms": {"type": ["number", "null"], "minimum": 0},
+        "error": {"type": ["string", "null"]},
+        "started_at": {"type": ["string", "null"]},
+        "full": {"type": "boolean"},
     },
-}  # fmt: skip
+}
 ROUTE = {
-    "type": "object", "additionalProperties": False, "required": ["connected_to", "down_for_seconds", "shunned"],
-    "properties": {"connected_to": {"type": ["string", "null"]}, "down_for_seconds": {"type": ["number", "null"]},
-                   "shunned": {"type": "array", "items": {"type": "string"}}},
-}  # fmt: skip
+    "type": "object",
+    "additionalProperties": False,
+    "required": ["connected_to", "down_for_seconds", "shunned"],
+    "properties": {
+        "connected_to": {"type": ["string", "null"]},
+        "down_for_seconds": {"type": ["number", "null"]},
+        "shunned": {"type": "array", "items": {"type": "string"}},
+    },
+}
 SCHEMA = {
-    "type": "object", "additionalProperties": False, "required": ["status", "databases"],
+    "type": "object",
+    "additionalProperties": False,
+    "required": ["status", "databases"],
     "properties": {
         "status": {"enum": ["healthy", "degraded", "unavailable"]},
-        "databases": {"type": "object", "additionalProperties": False, "required": ["default", "replica"],
-                      "properties": {"default": WORD, "replica": WORD}},
+        "databases": {
+            "type": "object",
+            "additionalProperties": False,
+            "required": ["default", "replica"],
+            "properties": {"default": WORD, "replica": WORD},
+        },
         "redis": WORD,
-        "details": {"type": "object", "additionalProperties": False, "required": ["servers", "routes"],
-                    "properties": {"servers": {"type": "array", "items": SERVER},
-                                   "routes": {"type": "object", "additionalProperties": ROUTE}}},
+        "details": {
+            "type": "object",
+            "additionalProperties": False,
+            "required": ["servers", "routes"],
+            "properties": {
+                "servers": {"type": "array", "items": SERVER},
+                "routes": {"type": "object", "additionalProperties": ROUTE},
+            },
+        },
     },
-}  # fmt: skip
+}
 CODES = {"healthy": 200, "degraded": 200, "unavailable": 503}
 
 
@@ -183,9 +206,14 @@ TOKENS = some.text("abcdefghijklmnopqrstuvwxyzABCXYZ0123456789-", min_size=1, ma
 @given(
     method=some.sampled_from(["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "TRACE"]) | TOKENS,
     path=some.sampled_from(["", "live", "ready", "metrics", "live/", "../", "%00", "%ff"]) | HOSTILE,
-    query=HOSTILE, headers=some.dictionaries(TOKENS | some.sampled_from(["Cookie", "Accept", "Host", "Content-Type",
-    "X-Forwarded-Host", "Authorization"]), HOSTILE, max_size=4), body=some.binary(max_size=60),
-)  # fmt: skip
+    query=HOSTILE,
+    headers=some.dictionaries(
+        TOKENS | some.sampled_from(["Cookie", "Accept", "Host", "Content-Type", "X-Forwarded-Host", "Authorization"]),
+        HOSTILE,
+        max_size=4,
+    ),
+    body=some.binary(max_size=60),
+)
 def test_nothing_that_is_sent_to_it_is_an_error_of_ours(  # noqa: PLR0917 - hypothesis gives them by name
     closed_site: Served, method: str, path: str, query: str, headers: dict[str, str], body: bytes
 ) -> None:

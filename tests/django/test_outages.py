@@ -18,12 +18,20 @@ from tests.django.test_rules import replay_paused
 
 KIT = "haop.django.HealthCheckMiddleware"
 SESSIONS: dict[str, Any] = {
-    "INSTALLED_APPS": ["django.contrib.contenttypes", "django.contrib.auth", "django.contrib.sessions", "haop.django",
-                       "tests.django.trial"],
-    "MIDDLEWARE": [KIT, "django.middleware.security.SecurityMiddleware",
-                   "django.contrib.sessions.middleware.SessionMiddleware",
-                   "django.contrib.auth.middleware.AuthenticationMiddleware"],
-}  # fmt: skip
+    "INSTALLED_APPS": [
+        "django.contrib.contenttypes",
+        "django.contrib.auth",
+        "django.contrib.sessions",
+        "haop.django",
+        "tests.django.trial",
+    ],
+    "MIDDLEWARE": [
+        KIT,
+        "django.middleware.security.SecurityMiddleware",
+        "django.contrib.sessions.middleware.SessionMiddleware",
+        "django.contrib.auth.middleware.AuthenticationMiddleware",
+    ],
+}
 STRICT: dict[str, Any] = {
     **SESSIONS,
     "MIDDLEWARE": [*SESSIONS["MIDDLEWARE"], "django.contrib.auth.middleware.LoginRequiredMiddleware"],
@@ -112,8 +120,9 @@ def test_what_may_have_been_written_before_the_outage_is_not_called_unsaved(
 def test_nobody_is_logged_out_by_a_standby_that_is_behind(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     settings = json.dumps(SESSIONS)
-    done = python(plain, "-m", "django", "migrate", DJANGO_SETTINGS_MODULE="tests.django.trial.settings",
-                  TRIAL_SETTINGS=settings)  # fmt: skip
+    done = python(
+        plain, "-m", "django", "migrate", DJANGO_SETTINGS_MODULE="tests.django.trial.settings", TRIAL_SETTINGS=settings
+    )
     assert done.returncode == 0, done.stderr
     with served(plain, settings=SESSIONS) as site:
         guest = site.browser()

@@ -72,8 +72,11 @@ def fits(browser: Any) -> bool:
 
 def await_shown(browser: Any) -> None:
     """A page that asks for what it shows has been answered."""
-    wait_until(lambda: "loading" not in browser.page_source and "waiting<" not in browser.page_source, deadline=20,
-               waiting_for="the page to show something")  # fmt: skip
+    wait_until(
+        lambda: "loading" not in browser.page_source and "waiting<" not in browser.page_source,
+        deadline=20,
+        waiting_for="the page to show something",
+    )
 
 
 def await_text(browser: Any, text: str) -> None:
@@ -142,8 +145,11 @@ def test_the_live_page_shows_a_failover(shop: Cluster, demo: Served, browser: An
     picture(browser, screenshots, "live-before")
     with guard_hold.hold(shop.project, "pause"):  # else the failover may be over before the page's next write
         shop.runtime.pause(old)
-        wait_until(lambda: browser.find_elements(By.CSS_SELECTOR, "[data-lane=write] .strip i.gone"), deadline=30,
-                   waiting_for="the page to show that nothing can be written")  # fmt: skip
+        wait_until(
+            lambda: browser.find_elements(By.CSS_SELECTOR, "[data-lane=write] .strip i.gone"),
+            deadline=30,
+            waiting_for="the page to show that nothing can be written",
+        )
         picture(browser, screenshots, "live-during")
         assert fits(browser)
     wait_until(lambda: writes() == new, deadline=60, waiting_for=f"{new} to write")

@@ -27,9 +27,13 @@ def start(cluster, point):
     databases = {"pool": {"min_size": 1, "max_size": 1, "timeout": 10}, "CONN_HEALTH_CHECKS": point == "checking"}
     environment = {"DJANGO_SETTINGS_MODULE": "tests.django.trial.settings", "TRIAL_DATABASES": json.dumps(databases)}
     return subprocess.Popen(
-        (sys.executable, "-m", "tests.django.pool_race", point), cwd=REPOSITORY, text=True,
-        env={**os.environ, **urls(cluster), **environment}, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-    )  # fmt: skip
+        (sys.executable, "-m", "tests.django.pool_race", point),
+        cwd=REPOSITORY,
+        text=True,
+        env={**os.environ, **urls(cluster), **environment},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    )
 
 
 def outcome(request):

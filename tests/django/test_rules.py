@@ -76,9 +76,10 @@ def test_of_several_standbys_one_speaks_for_itself_alone(plain: Cluster) -> None
         writer = site.browser()
         writer.post("/add")
         wait_until(
-            lambda: writer.get("/report").json["node"] == support.standby_of(plain), deadline=20,
+            lambda: writer.get("/report").json["node"] == support.standby_of(plain),
+            deadline=20,
             waiting_for="the standby's turn",
-        )  # fmt: skip
+        )
         assert "haop_written" in writer.cookies
 
 

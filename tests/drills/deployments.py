@@ -14,9 +14,14 @@ ON_ONE_MACHINE = {
 }
 # What needs several hosts, or does something else there.
 ON_THREE_HOSTS = (
-    "partition", "host-down", "etcd-member", "etcd-majority", "partition-peers", "partition-one-way",
+    "partition",
+    "host-down",
+    "etcd-member",
+    "etcd-majority",
+    "partition-peers",
+    "partition-one-way",
     "partition-standby",
-)  # fmt: skip
+)
 
 _NOT_SET_UP = {
     "endpoint-killed": "this machine has no endpoint",

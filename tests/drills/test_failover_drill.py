@@ -81,8 +81,9 @@ def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(
 
 @pytest.mark.core
 def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report: Report) -> None:
-    schemas = support.sql(shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'",
-                          database="shop")  # fmt: skip
+    schemas = support.sql(
+        shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'", database="shop"
+    )
     assert schemas == []
     stored = json.loads((shared.project.state / "drills" / f"{report.id}.json").read_text())
     validated(stored)

@@ -29,10 +29,13 @@ from tests.unit.test_measure import history, usual
 
 HOSTILE = "<script>alert(1)</script>\"'>&{{ 7*7 }}|`\x1b[2J\u202e" + "x" * 2**20
 EVENTS = (
-    Event(0.0, "kill", "db1", "drill"), Event(0.01, "failure detected", "db1", "guard"),
-    Event(0.1, "fenced", "db1", "guard"), Event(0.15, "salvaged", "db2", "guard"),
-    Event(0.25, "promoted", "db2", "guard"), Event(0.301, "first surviving write", "db2", "clients"),
-)  # fmt: skip
+    Event(0.0, "kill", "db1", "drill"),
+    Event(0.01, "failure detected", "db1", "guard"),
+    Event(0.1, "fenced", "db1", "guard"),
+    Event(0.15, "salvaged", "db2", "guard"),
+    Event(0.25, "promoted", "db2", "guard"),
+    Event(0.301, "first surviving write", "db2", "clients"),
+)
 
 
 def seen(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]:
@@ -44,8 +47,13 @@ def seen(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]
 
 def hostile() -> tuple[Report, Ledger]:
     """Whatever others can write is hostile: settings, names, messages of servers."""
-    made, ledger = seen(lost=(7, 8), verdict=Verdict(Word.MISSED, (HOSTILE,)), note=HOSTILE, cluster=HOSTILE,
-                        occasion=Occasion(HOSTILE, HOSTILE, HOSTILE, HOSTILE))  # fmt: skip
+    made, ledger = seen(
+        lost=(7, 8),
+        verdict=Verdict(Word.MISSED, (HOSTILE,)),
+        note=HOSTILE,
+        cluster=HOSTILE,
+        occasion=Occasion(HOSTILE, HOSTILE, HOSTILE, HOSTILE),
+    )
     settings = {**made.settings, "parameters": {HOSTILE: HOSTILE}, "nodes": [HOSTILE]}
     return replace(made, settings=settings, events=(*EVENTS, Event(1.0, HOSTILE, HOSTILE))), ledger
 
@@ -154,8 +162,11 @@ def test_no_text_makes_a_file_huge_or_breaks_it() -> None:
     root = ET.fromstring(export.junit(runs))  # noqa: S314 - our own text
     suite = root[0]
     assert {key: suite.attrib[key] for key in ("tests", "failures", "errors", "skipped")} == {
-        "tests": "5", "failures": "2", "errors": "0", "skipped": "1",
-    }  # fmt: skip
+        "tests": "5",
+        "failures": "2",
+        "errors": "0",
+        "skipped": "1",
+    }
     told = export.markdown(runs)
     assert "<script>" not in told
     assert len(told) < 10_000

@@ -94,9 +94,12 @@ class Client:
 @contextmanager
 def client(driver: Driver, address: str, *, label: str = "", unprepared: bool = False) -> Iterator[Client]:
     environment = {
-        "PATH": os.environ["PATH"], "ADDRESS": address, **({"UNPREPARED": "1"} if unprepared else {}),
-        "PYTHONPATH": str(INSTALLED / "python"), "NODE_PATH": f"{INSTALLED}/node_modules:{INSTALLED}/generated",
-    }  # fmt: skip
+        "PATH": os.environ["PATH"],
+        "ADDRESS": address,
+        **({"UNPREPARED": "1"} if unprepared else {}),
+        "PYTHONPATH": str(INSTALLED / "python"),
+        "NODE_PATH": f"{INSTALLED}/node_modules:{INSTALLED}/generated",
+    }
     pipe = subprocess.PIPE
     with subprocess.Popen(driver.argv, stdin=pipe, stdout=pipe, text=True, env=environment) as process:
         try:
@@ -122,8 +125,9 @@ def prepare(cluster: Cluster) -> None:
     database, standby = cluster.project.spec.database, support.standby_of(cluster)
     wait_until(
         lambda: support.sql(cluster, standby, "SELECT 1 FROM pg_proc WHERE proname = 'attempt'", database=database),
-        deadline=30, waiting_for="the standby to replay",
-    )  # fmt: skip
+        deadline=30,
+        waiting_for="the standby to replay",
+    )
 
 
 def lost(cluster: Cluster, clients: list[Client]) -> set[str]:

@@ -100,15 +100,18 @@ def await_writes(writers):
     before = [len(writer.ids) + 1 for writer in writers]
     wait_until(
         lambda: all(len(writer.ids) > count for writer, count in zip(writers, before, strict=True)),
-        deadline=60, waiting_for="every client to write",
-    )  # fmt: skip
+        deadline=60,
+        waiting_for="every client to write",
+    )
 
 
 def await_other_primary(cluster, old):
     wait_until(
         lambda: (found := cluster.engine.observe(frozenset({old})).primary) and found.name != old,
-        deadline=60, pause=0.1, waiting_for="a promotion",
-    )  # fmt: skip
+        deadline=60,
+        pause=0.1,
+        waiting_for="a promotion",
+    )
 
 
 @pytest.mark.core

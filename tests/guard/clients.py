@@ -103,18 +103,20 @@ def clients(cluster: Cluster) -> Iterator[Clients]:
     """Clients at work for as long as this is open."""
     old, spec, login = support.primary_of(cluster), cluster.project.spec, cluster.accounts.application
     support.sql(
-        cluster, old,
+        cluster,
+        old,
         "DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (id int PRIMARY KEY); "
         f"ALTER TABLE ledger OWNER TO {spec.owner}",
         database=spec.database,
-    )  # fmt: skip
+    )
     names = [old, *(node.name for node in spec.nodes if node.name != old)]
     numbers = itertools.count(1)
     whole, alone = (_conninfo(cluster, chosen, login) for chosen in (names, [old]))
     made = Clients(
-        cluster, Client(f"{whole} target_session_attrs=read-write", numbers),
+        cluster,
+        Client(f"{whole} target_session_attrs=read-write", numbers),
         (Client(alone, numbers), Client(alone, numbers, keeps=False)),
-    )  # fmt: skip
+    )
     until = threading.Event()
     threads = [threading.Thread(target=client.run, args=(until,)) for client in (made.application, *made.straight)]
     for thread in threads:

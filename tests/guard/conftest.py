@@ -56,8 +56,10 @@ def await_whole(cluster: Cluster) -> None:
     with _evidence(cluster):
         wait_until(
             lambda: status.observe(cluster).health is Health.HEALTHY,
-            deadline=120, pause=0.2, waiting_for="a whole cluster",
-        )  # fmt: skip
+            deadline=120,
+            pause=0.2,
+            waiting_for="a whole cluster",
+        )
 
 
 def await_primary(cluster: Cluster, *, but: str) -> str:

@@ -125,12 +125,13 @@ def leave_without_wal(cluster: Cluster, far: str, near: str) -> None:
     cluster.runtime.stop(far)
     place, mine = cluster.runtime.endpoint(near, peers=True), cluster.runtime.endpoint(primary, peers=True)
     support.by_hand(
-        cluster, far,
+        cluster,
+        far,
         f"sed -i 's/host={mine.host} port={mine.port}/host={place.host} port={place.port}/' "
         '"$PGDATA/postgresql.auto.conf"; cd "$PGDATA/pg_wal"; '
         """first=$(pg_controldata -D "$PGDATA" | sed -n "s/^Latest checkpoint's REDO WAL file: *//p"); """
         'for file in ????????????????????????; do if [ "$file" \\> "$first" ]; then rm "$file"; fi; done',
-    )  # fmt: skip
+    )
 
 
 def reason(cluster: Cluster, node: str) -> str:
@@ -141,5 +142,6 @@ def replayed(cluster: Cluster, node: str) -> None:
     end = support.sql(cluster, support.primary_of(cluster), "SELECT pg_current_wal_flush_lsn()::text")[0][0]
     wait_until(
         lambda: support.sql(cluster, node, f"SELECT pg_last_wal_replay_lsn() >= '{end}'") == [(True,)],
-        deadline=60, waiting_for="it to replay everything",
-    )  # fmt: skip
+        deadline=60,
+        waiting_for="it to replay everything",
+    )

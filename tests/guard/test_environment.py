@@ -78,11 +78,18 @@ def assert_reported_and_replaced(cluster, haop, reason):
 @pytest.mark.core
 def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypatch):
     wanted = {
-        "DOCKER_HOST": f"unix://{folder}/docker.sock", "DOCKER_CONTEXT": "rootless", "DOCKER_TLS_VERIFY": "1",
-        "DOCKER_CERT_PATH": str(folder), "HOME": str(folder), "XDG_RUNTIME_DIR": str(folder),
-        "SSH_AUTH_SOCK": f"{folder}/agent", "https_proxy": "http://127.0.0.1:9", "ALL_PROXY": "http://127.0.0.1:9",
-        "HAOP_PG_BINDIR": str(installation(shared.project.spec.postgres).bindir), "HAOP_ANYTHING": "1",
-    }  # fmt: skip
+        "DOCKER_HOST": f"unix://{folder}/docker.sock",
+        "DOCKER_CONTEXT": "rootless",
+        "DOCKER_TLS_VERIFY": "1",
+        "DOCKER_CERT_PATH": str(folder),
+        "HOME": str(folder),
+        "XDG_RUNTIME_DIR": str(folder),
+        "SSH_AUTH_SOCK": f"{folder}/agent",
+        "https_proxy": "http://127.0.0.1:9",
+        "ALL_PROXY": "http://127.0.0.1:9",
+        "HAOP_PG_BINDIR": str(installation(shared.project.spec.postgres).bindir),
+        "HAOP_ANYTHING": "1",
+    }
     monkeypatch.chdir(folder)
     guard = start_guard(shared, **wanted, DOCKER_CONFIG="docker", OTHER_TOKEN="secret")
     found = psutil.Process(guard.pid).environ()

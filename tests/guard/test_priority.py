@@ -91,8 +91,9 @@ def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
         try:
             wait_until(
                 lambda: [guarding.last_status(shop.project)[key] for key in ("pid", "primary")] == [os.getpid(), old],
-                deadline=60, waiting_for="the guard to see the primary",
-            )  # fmt: skip
+                deadline=60,
+                waiting_for="the guard to see the primary",
+            )
             shop.runtime.pause(old)
             time.sleep(3)  # nothing is to happen
             assert not shop.runtime.state(old).fenced

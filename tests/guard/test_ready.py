@@ -11,8 +11,10 @@ def await_spare(cluster: Cluster, node: str, but: object = None) -> object:
     spare = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop' AND query = 'SELECT'"
     return wait_until(
         lambda: next((pid for (pid,) in support.sql(cluster, node, spare) if pid != but), None),
-        deadline=60, pause=0.2, waiting_for=f"the guard's session on {node}",
-    )  # fmt: skip
+        deadline=60,
+        pause=0.2,
+        waiting_for=f"the guard's session on {node}",
+    )
 
 
 def test_it_is_on_the_standby_and_is_replaced_if_it_ends(shop: Cluster) -> None:

@@ -12,9 +12,13 @@ from tests.guard.events import events
 
 # Of everybody, in haop.toml.
 SETTINGS = {
-    "DateStyle": "SQL, DMY", "IntervalStyle": "sql_standard", "TimeZone": "America/Bogota", "bytea_output": "escape",
-    "default_transaction_isolation": "serializable", "quote_all_identifiers": "on",
-}  # fmt: skip
+    "DateStyle": "SQL, DMY",
+    "IntervalStyle": "sql_standard",
+    "TimeZone": "America/Bogota",
+    "bytea_output": "escape",
+    "default_transaction_isolation": "serializable",
+    "quote_all_identifiers": "on",
+}
 # Of haop's own roles and of the database that they connect to: the application lives elsewhere.
 OWN = {
     "default_transaction_read_only": "on", "default_transaction_deferrable": "on", "statement_timeout": "'1ms'",

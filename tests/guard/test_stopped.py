@@ -35,8 +35,9 @@ def test_a_child_that_has_ended_counts_as_stopped() -> None:
         try:
             wait_until(
                 lambda: [child.status() for child in parent.children()] == [psutil.STATUS_ZOMBIE],
-                deadline=60, waiting_for="the end of the child",
-            )  # fmt: skip
+                deadline=60,
+                waiting_for="the end of the child",
+            )
             known = processes.identity(parent.pid)
             assert not processes.all_paused(parent)
             assert processes.is_awake(parent.pid, known)

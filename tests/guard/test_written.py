@@ -38,8 +38,9 @@ def test_a_primary_that_comes_back_with_less_is_told_of(shop: Cluster, haop: Hao
     # The guard shows it from the end of that turn on: a moment after the event.
     wait_until(
         lambda: f"WAL of {primary}: flushed up to 0/" in haop("-C", str(shop.project.root), "guard", "status").out,
-        deadline=30, waiting_for="guard status to show it",
-    )  # fmt: skip
+        deadline=30,
+        waiting_for="guard status to show it",
+    )
     assert support.sql(shop, primary, "SELECT FROM pg_class WHERE relname = 'lost'") == []
     guard_hold.resume(shop.project)  # and the standby is brought back
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=120, waiting_for="the standby")

@@ -81,8 +81,21 @@ class Host:
     def start(self) -> None:
         """Switch it on, and wait for its Docker engine."""
         self.folder.mkdir(exist_ok=True)
-        argv = ("unshare", "-m", "-n", "-u", "-p", "-f", "--mount-proc", "sh", str(_HERE / "host.sh"), self.name,
-                self.address, str(self.folder), *self._dockerd)  # fmt: skip
+        argv = (
+            "unshare",
+            "-m",
+            "-n",
+            "-u",
+            "-p",
+            "-f",
+            "--mount-proc",
+            "sh",
+            str(_HERE / "host.sh"),
+            self.name,
+            self.address,
+            str(self.folder),
+            *self._dockerd,
+        )
         with (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")

@@ -31,9 +31,11 @@ def succeeded(old: Cluster, where: Path) -> Iterator[Cluster]:
     subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
     address = next(ipaddress.ip_network(subnet.strip()).hosts())  # the engine itself; a new one does not name it yet
     wishes = Wishes(
-        name=f"{old.project.spec.name}-moved", nodes=2, first_port=support.free_ports(2, 11000, 500),
+        name=f"{old.project.spec.name}-moved",
+        nodes=2,
+        first_port=support.free_ports(2, 11000, 500),
         hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
-    )  # fmt: skip
+    )
     config = moving.successor(old, where, wishes).root / "haop.toml"
     config.write_text(support.with_free_port_of_etcd(config.read_text()))
     cluster = Cluster.of(load(where))
@@ -72,10 +74,15 @@ class Writer:
         support.sql(cluster, support.primary_of(cluster), "GRANT ALL ON moved TO PUBLIC", database=spec.database)
         places = [("127.0.0.1", node.port) for node in spec.nodes] + [*others]
         target = {
-            "host": ",".join(host for host, _ in places), "port": ",".join(str(port) for _, port in places),
-            "user": spec.owner, "password": cluster.secrets.database_password, "dbname": spec.database,
-            "target_session_attrs": "read-write", "sslmode": "require", "connect_timeout": "2",
-        }  # fmt: skip
+            "host": ",".join(host for host, _ in places),
+            "port": ",".join(str(port) for _, port in places),
+            "user": spec.owner,
+            "password": cluster.secrets.database_password,
+            "dbname": spec.database,
+            "target_session_attrs": "read-write",
+            "sslmode": "require",
+            "connect_timeout": "2",
+        }
         self._target = make_conninfo("", **target)
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._write)

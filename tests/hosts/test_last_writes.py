@@ -68,8 +68,10 @@ def test_an_interrupted_down_promotes_no_standby_and_up_allows_failovers_again(s
     declined = "not allowed to promote"
     wait_until(
         lambda: any(declined in line.message for line in shop.runtime.logs([standby])),
-        deadline=30, pause=0.5, waiting_for=f"{standby} to decline the promotion",
-    )  # fmt: skip
+        deadline=30,
+        pause=0.5,
+        waiting_for=f"{standby} to decline the promotion",
+    )
     assert (shop.engine.observe().primary, shop.runtime.state(primary).state) == (None, State.STOPPED)
     assert up(shop, UNSEEN).health is Health.HEALTHY
     assert support.primary_of(shop) == primary

@@ -163,8 +163,10 @@ def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_change
     assert haop("-C", str(second), "status").code == 0
 
     known = (second / ".env").read_text()
-    lines = [f"{line}changed" if re.match("(POSTGRES|REPLICATION|DATABASE)_PASSWORD=", line) else line
-             for line in known.splitlines()]  # fmt: skip
+    lines = [
+        f"{line}changed" if re.match("(POSTGRES|REPLICATION|DATABASE)_PASSWORD=", line) else line
+        for line in known.splitlines()
+    ]
     (second / ".env").write_text("\n".join(lines) + "\n")
     done = haop("-C", str(second), "up", "--yes")
     assert done.code == 0, done.err
@@ -250,8 +252,12 @@ def test_doctor_finds_what_somebody_has_changed_in_patroni_and_up_sets_it_again(
     support.sql(shop, primary, "SELECT pg_reload_conf()")
     assert found() >= {"patroni-settings", "timeline-unknown"}
     assert haop("-C", root, "up", "--yes").code == 0
-    wait_until(lambda: not found() & {"patroni-settings", "timeline-unknown"}, deadline=30, pause=1,
-               waiting_for="both to be set again")  # fmt: skip
+    wait_until(
+        lambda: not found() & {"patroni-settings", "timeline-unknown"},
+        deadline=30,
+        pause=1,
+        waiting_for="both to be set again",
+    )
 
 
 @pytest.mark.core("patroni")

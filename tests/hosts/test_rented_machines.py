@@ -215,8 +215,12 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
         support.await_health(rented.cluster)
         succeeded(rented.haop("doctor"))
         query = "http://127.0.0.1:9090/api/v1/query?query=sum(pg_up)"
-        wait_until(lambda: '"3"' in on(rented.hosts[0], sys.executable, "-c", FETCH, query).stdout, deadline=60,
-                   pause=1, waiting_for="Prometheus to have all nodes")  # fmt: skip
+        wait_until(
+            lambda: '"3"' in on(rented.hosts[0], sys.executable, "-c", FETCH, query).stdout,
+            deadline=60,
+            pause=1,
+            waiting_for="Prometheus to have all nodes",
+        )
     succeeded(rented.haop("up", "--yes", "--prune"))
 
 

@@ -87,8 +87,11 @@ def test_doctor_finds_what_is_wrong_between_the_hosts(haop: Haop, lab: tuple[Clu
         trip = re.search(r"takes (\d+) ms", told("hosts-far", "db3"))
         assert trip
         assert int(trip[1]) >= 80
-    third.run("nft", "add table inet closed; add chain inet closed in { type filter hook input priority 0; };"
-                     "add rule inet closed in tcp dport 2380 drop")  # fmt: skip
+    third.run(
+        "nft",
+        "add table inet closed; add chain inet closed in { type filter hook input priority 0; };"
+        "add rule inet closed in tcp dport 2380 drop",
+    )
     assert "port 2380 of etcd-h3" in told("host-port-closed", "db1")
     third.run("nft", "delete table inet closed")
     inside = ("docker", "-H", third.engine, "exec", "--user", "0", f"{cluster.project.spec.name}-db3-1")
@@ -265,8 +268,11 @@ def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[C
     support.await_health(cluster)
     left = support.standby_of(cluster)
     support.sql(cluster, support.primary_of(cluster), "CREATE TABLE last_words AS SELECT 1 AS n", database="shop")
-    wait_until(lambda: support.sql(cluster, left, "SELECT to_regclass('last_words')", database="shop") != [(None,)],
-               deadline=30, waiting_for="the last write to arrive")  # fmt: skip
+    wait_until(
+        lambda: support.sql(cluster, left, "SELECT to_regclass('last_words')", database="shop") != [(None,)],
+        deadline=30,
+        waiting_for="the last write to arrive",
+    )
     lost = [machine for machine in machines if machine.name != cluster.project.spec.host_of(left)]
     for machine in lost:
         machine.power_off()

@@ -44,9 +44,13 @@ def lab():
         images = [image(folder / "alone"), ETCD_IMAGE, f"postgres:{support.PATRONI_POSTGRES}"]
         with hosts(3, images) as machines:
             cluster = support.make_project(
-                folder / "shop", runtime="hosts", hosts=[host.option for host in machines], durability="sync", nodes=3,
+                folder / "shop",
+                runtime="hosts",
+                hosts=[host.option for host in machines],
+                durability="sync",
+                nodes=3,
                 parameters={"max_slot_wal_keep_size": "64MB", "wal_keep_size": "32MB"},
-            )  # fmt: skip
+            )
             cluster.runtime.create(cluster.services(), support.Quiet().step)
             volume = machines[0].folder / f"docker/volumes/{cluster.project.spec.name}_db1/_data"
             options = f"size={DISK_MB}m,uid=999,gid=999,mode=700"

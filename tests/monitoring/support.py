@@ -78,9 +78,12 @@ def prometheus_of(cluster: Cluster) -> Iterator[int]:
         config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [scraped]}
         (folder / "prometheus.yml").write_text(json.dumps(config))
         argv = (
-            "prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
-            f"--web.listen-address=127.0.0.1:{port}", "--log.level=error",
-        )  # fmt: skip
+            "prometheus",
+            f"--config.file={folder}/prometheus.yml",
+            f"--storage.tsdb.path={folder}/data",
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--log.level=error",
+        )
         with subprocess.Popen(argv) as running:
             try:
                 wait_until(lambda: port_holder(port), deadline=30, waiting_for="Prometheus")

@@ -89,9 +89,10 @@ def fired(where: Path, changes: dict[str, str], minute: int, only: str | None = 
     if only:
         rules.write_text(yaml.safe_dump({"groups": [{"name": "one", "rules": [ALERTS[only]]}]}))
     test: dict[str, Any] = {
-        "rule_files": [str(rules)], "evaluation_interval": "15s",
+        "rule_files": [str(rules)],
+        "evaluation_interval": "15s",
         "tests": [{"interval": "1m", "input_series": series, "alert_rule_test": shown}],
-    }  # fmt: skip
+    }
     file = where / "test.yml"
     file.write_text(yaml.safe_dump(test))
     done = subprocess.run((tool, "test", "rules", str(file)), capture_output=True, text=True, check=False)
@@ -150,9 +151,11 @@ def test_the_monitor_sends_the_remedy_as_the_body(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(NotifyJSON, "notify", lambda _self, title, body, **_: sent.append((title, body)) or True)
     rule = ALERTS["HaopGuardPaused"]
     alert = {
-        "status": "firing", "fingerprint": "1", "annotations": rule["annotations"],
+        "status": "firing",
+        "fingerprint": "1",
+        "annotations": rule["annotations"],
         "labels": {"alertname": rule["alert"], **rule["labels"]},
-    }  # fmt: skip
+    }
     with monitor["POOL"]:
         assert monitor["tell"](alert)
         assert monitor["tell"](alert | {"status": "resolved"})

@@ -22,9 +22,12 @@ from tests.monitoring.test_alerts import ALERTS
 # What no watcher knows (commands run on the machines of the operators, and certificates last for ten years), and what
 # there is after a failover only.
 UNKNOWN = {
-    "haop_finding", "haop_certificate_expiry_timestamp_seconds", "haop_last_failover_timestamp_seconds",
-    "haop_last_drill_timestamp_seconds", "haop_replication_lag_seconds",
-}  # fmt: skip
+    "haop_finding",
+    "haop_certificate_expiry_timestamp_seconds",
+    "haop_last_failover_timestamp_seconds",
+    "haop_last_drill_timestamp_seconds",
+    "haop_replication_lag_seconds",
+}
 
 
 @pytest.fixture(scope="module")

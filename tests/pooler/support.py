@@ -78,15 +78,20 @@ def await_writes(at_work: Sequence[Client]) -> None:
     before = [client.written + 1 for client in at_work]
     wait_until(
         lambda: all(client.written > count for client, count in zip(at_work, before, strict=True)),
-        deadline=60, waiting_for="every client to write again",
-    )  # fmt: skip
+        deadline=60,
+        waiting_for="every client to write again",
+    )
 
 
 @contextmanager
 def pooled(
-    runtime: str, *, guard: bool = False, parameters: Mapping[str, str] | None = None, postgres: int | None = None,
+    runtime: str,
+    *,
+    guard: bool = False,
+    parameters: Mapping[str, str] | None = None,
+    postgres: int | None = None,
     stand_in: str | None = None,
-) -> Iterator[Cluster]:  # fmt: skip
+) -> Iterator[Cluster]:
     """A running cluster with a pooler that answers, and a table `pooled`; `stand_in` is a folder of tests/images."""
     with support.folder() as folder:
         made = support.make_project(

@@ -29,9 +29,14 @@ def as_before(name: str, path: Path, issuer: str) -> None:
     old = certificates._read(path)
     kept = (x509.BasicConstraints,) if name == issuer else (x509.SubjectAlternativeName,)
     builder = (
-        x509.CertificateBuilder().subject_name(old.subject).issuer_name(old.issuer).public_key(key.public_key())
-        .serial_number(1).not_valid_before(old.not_valid_before_utc).not_valid_after(old.not_valid_after_utc)
-    )  # fmt: skip
+        x509.CertificateBuilder()
+        .subject_name(old.subject)
+        .issuer_name(old.issuer)
+        .public_key(key.public_key())
+        .serial_number(1)
+        .not_valid_before(old.not_valid_before_utc)
+        .not_valid_after(old.not_valid_after_utc)
+    )
     for kind in kept:
         found = old.extensions.get_extension_for_class(kind)
         builder = builder.add_extension(found.value, critical=found.critical)
@@ -76,8 +81,16 @@ def verified(cluster: Cluster) -> None:
     """As `openssl` itself has it, of every file."""
     tls = cluster.project.state / "tls"
     for name in ("ca", *(node.name for node in cluster.project.spec.nodes)):
-        argv = ("openssl", "verify", "-x509_strict", "-purpose", "any" if name == "ca" else "sslserver",
-                "-CAfile", str(tls / "ca.crt"), str(tls / f"{name}.crt"))  # fmt: skip
+        argv = (
+            "openssl",
+            "verify",
+            "-x509_strict",
+            "-purpose",
+            "any" if name == "ca" else "sslserver",
+            "-CAfile",
+            str(tls / "ca.crt"),
+            str(tls / f"{name}.crt"),
+        )
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
 

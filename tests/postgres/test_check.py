@@ -85,9 +85,16 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
     if cluster.runtime.tls:  # the build that has no TLS has no XML either
         support.sql(cluster, primary, XML, database="shop")
     yield {
-        't."1': 100, "no_columns": 1, "dropped": 1, "kinds": 100, "low": 99, "Rest": 101, "parent": 0, "child": 1,
+        't."1': 100,
+        "no_columns": 1,
+        "dropped": 1,
+        "kinds": 100,
+        "low": 99,
+        "Rest": 101,
+        "parent": 0,
+        "child": 1,
         "seen": 200,
-    }  # fmt: skip
+    }
     gone = (
         'DROP TABLE no_columns, dropped, kinds, parts, parent, child, quick CASCADE; DROP SCHEMA "We ird.""x" CASCADE;'
     )

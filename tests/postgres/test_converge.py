@@ -135,7 +135,7 @@ def clients(shop: Shop) -> Iterator[None]:
         seen = ledger.acknowledged()
         wait_until(
             lambda: ledger.acknowledged() > seen, deadline=OUTAGE_SECONDS, waiting_for="a last acknowledged write"
-        )  # fmt: skip
+        )
     primary = cluster.runtime.endpoint(support.primary_of(cluster))
     ledger.read_back(*drilling.read_ledger(primary, accounts.admin, spec.database))
     found = measure(ledger)

@@ -91,9 +91,11 @@ def restart(cluster: Cluster, name: str) -> None:
     cluster.runtime.stop(name)
     cluster.runtime.start(cluster.engine.services()[name])
     wait_until(
-        lambda: isinstance(cluster.engine.observe().node(name), Reachable), deadline=60, pause=0.1,
+        lambda: isinstance(cluster.engine.observe().node(name), Reachable),
+        deadline=60,
+        pause=0.1,
         waiting_for=f"{name} to answer",
-    )  # fmt: skip
+    )
 
 
 def caught_up(cluster: Cluster, standby: str) -> None:
@@ -133,18 +135,23 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
 def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe(shop: Cluster, haop: Haop) -> None:
     primary, standby, root = support.primary_of(shop), support.standby_of(shop), shop.project.root
     on_primary = {
-        "fsync": "off", "full_page_writes": "off", "synchronous_commit": "off", "max_slot_wal_keep_size": "-1",
+        "fsync": "off",
+        "full_page_writes": "off",
+        "synchronous_commit": "off",
+        "max_slot_wal_keep_size": "-1",
         "password_encryption": "'md5'",
-    }  # fmt: skip
+    }
     on_standby = {"hot_standby_feedback": "off", "max_slot_wal_keep_size": "'900TB'"}
     set_all(shop, primary, **on_primary)
     set_all(shop, standby, **on_standby)
     for statement in (
-        "SET password_encryption = 'scram-sha-256'", "ALTER ROLE shop PASSWORD 'another'",
+        "SET password_encryption = 'scram-sha-256'",
+        "ALTER ROLE shop PASSWORD 'another'",
         "ALTER ROLE rewinder NOLOGIN",
-        "ALTER DATABASE shop OWNER TO postgres", "SELECT pg_create_physical_replication_slot('stranger', true)",
+        "ALTER DATABASE shop OWNER TO postgres",
+        "SELECT pg_create_physical_replication_slot('stranger', true)",
         "UPDATE pg_database SET datcollversion = '0' WHERE datname = 'shop'",
-    ):  # fmt: skip
+    ):
         support.sql(shop, primary, statement)
     support.sql(shop, standby, "SELECT pg_wal_replay_pause()")
     support.by_hand(shop, standby, 'mkdir "$PGDATA.clone"; chmod 755 "$PGDATA"')
@@ -156,11 +163,28 @@ def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe
     private.chmod(0o755)
 
     expected = {
-        "not-durable", "commit-not-durable", "slot-unlimited", "password-encryption", "feedback-off",
-        "settings-overridden", "password-differs", "role-missing", "database-missing", "slot-unknown", "replay-paused",
-        "collation-changed", "clone-left-over", "data-mode", "hba-weak", "hba-open", "hba-broken", "stack-edited",
-        "env-readable", "secrets-readable", "disk-short",
-    }  # fmt: skip
+        "not-durable",
+        "commit-not-durable",
+        "slot-unlimited",
+        "password-encryption",
+        "feedback-off",
+        "settings-overridden",
+        "password-differs",
+        "role-missing",
+        "database-missing",
+        "slot-unknown",
+        "replay-paused",
+        "collation-changed",
+        "clone-left-over",
+        "data-mode",
+        "hba-weak",
+        "hba-open",
+        "hba-broken",
+        "stack-edited",
+        "env-readable",
+        "secrets-readable",
+        "disk-short",
+    }
     missing = expected - codes(shop)
     assert not missing
 
@@ -182,9 +206,11 @@ def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe
     reset_all(shop, primary, *on_primary)
     reset_all(shop, standby, *on_standby)
     for statement in (
-        f"ALTER ROLE shop PASSWORD '{shop.secrets.database_password}'", "ALTER ROLE rewinder LOGIN",
-        "ALTER DATABASE shop OWNER TO shop", "ALTER DATABASE shop REFRESH COLLATION VERSION",
-    ):  # fmt: skip
+        f"ALTER ROLE shop PASSWORD '{shop.secrets.database_password}'",
+        "ALTER ROLE rewinder LOGIN",
+        "ALTER DATABASE shop OWNER TO shop",
+        "ALTER DATABASE shop REFRESH COLLATION VERSION",
+    ):
         support.sql(shop, primary, statement)
     support.sql(shop, standby, "SELECT pg_wal_replay_resume()")
     support.by_hand(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')

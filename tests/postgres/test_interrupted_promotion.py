@@ -51,10 +51,11 @@ def test_who_was_killed_while_it_was_promoted_is_promoted_again(shop: Cluster, s
     wait_until(lambda: support.sql(shop, standby, there), deadline=60, waiting_for=f"{standby} to replay")
     support.streaming(shop).data.fence(old)
     ((at, segment),) = support.sql(
-        shop, standby,
+        shop,
+        standby,
         "SELECT pg_last_wal_replay_lsn()::text, max(name) FROM pg_ls_waldir() "
         f"WHERE name LIKE '{before:08X}%' AND length(name) = 24",
-    )  # fmt: skip
+    )
     assert isinstance(segment, str)
     if recorded:
         support.streaming(shop).promotions.begin(standby, before + 1)

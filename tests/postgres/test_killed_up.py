@@ -26,20 +26,26 @@ _CONVERGING, _RESTARTING = "haop.engines.streaming.converging", "haop.engines.st
 # Where the first boot is killed; what is changed then; where the `up` that applies it is killed.
 POINTS = {
     "initialising_and_standby_restarted": (
-        f"before {_CONVERGING}._Converging._accepts_writes", "max_connections up",
+        f"before {_CONVERGING}._Converging._accepts_writes",
+        "max_connections up",
         f"after {_RESTARTING}._stop_and_start",
     ),
     "no_roles_and_passwords_set_on_primary": (
-        "before set up roles", "every password", "after haop.engines.primary_setup.set_passwords",
+        "before set up roles",
+        "every password",
+        "after haop.engines.primary_setup.set_passwords",
     ),
     "cloning_and_primary_restarted": (
-        "before haop.engines.primary_setup.make_database", "max_connections down",
+        "before haop.engines.primary_setup.make_database",
+        "max_connections down",
         f"after {_RESTARTING}._stop_and_start",
     ),
     "not_verified_and_password_not_recorded": (
-        "before verify", "a password", "before haop.engines.passwords.remember",
+        "before verify",
+        "a password",
+        "before haop.engines.passwords.remember",
     ),
-}  # fmt: skip
+}
 LAST = "after haop.operations.converge.restart"
 
 

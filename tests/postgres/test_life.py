@@ -157,8 +157,10 @@ def test_ctrl_c_ends_the_clone_that_up_began_and_the_next_up_completes(folder: P
         try:
             wait_until(
                 lambda: support.streaming(cluster).last_decision("db2").startswith("clone: "),
-                deadline=60, pause=0.005, waiting_for="the clone to begin",
-            )  # fmt: skip
+                deadline=60,
+                pause=0.005,
+                waiting_for="the clone to begin",
+            )
         finally:
             process.send_signal(signal.SIGINT)
         assert process.wait(30) == 130

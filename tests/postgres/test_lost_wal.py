@@ -31,9 +31,10 @@ def test_a_standby_that_is_ahead_of_its_primary_is_told_and_its_wal_is_kept(shar
     wait_until(lambda: shared.engine.observe().primary, deadline=60, waiting_for=f"{old} to accept writes")
     shared.runtime.start(shared.engine.services()[standby])
     wait_until(
-        lambda: f"{old} has lost WAL after" in support.streaming(shared).last_decision(standby), deadline=60,
+        lambda: f"{old} has lost WAL after" in support.streaming(shared).last_decision(standby),
+        deadline=60,
         waiting_for=f"{standby} to refuse",
-    )  # fmt: skip
+    )
     if shared.project.spec.runtime == "compose":  # whose engine starts it again and again
         runs = lambda: shared.runtime.state(standby).state is State.RUNNING  # noqa: E731
         wait_until(runs, deadline=60, pause=0, waiting_for=f"{standby} to be started again")
@@ -61,9 +62,10 @@ def damage_what_was_sent(cluster: Cluster, old: str, standby: str, *, stop: bool
     cluster.runtime.kill(old)
     at = Lsn.parse(str(begin)).position % 2**24 + 8192
     support.by_hand(
-        cluster, old,
+        cluster,
+        old,
         f'printf haop-test-damage | dd of="$PGDATA/pg_wal/{name}" bs=1 seek={at // 8192 * 8192} conv=notrunc',
-    )  # fmt: skip
+    )
 
 
 @pytest.fixture

@@ -28,9 +28,11 @@ REFUSED = [
 ]
 # Of the role that standbys connect as; {} is its name.
 HINDERED = [
-    "ALTER ROLE {} VALID UNTIL '2020-01-01'", "ALTER ROLE {} CONNECTION LIMIT 0", "ALTER ROLE {} NOLOGIN",
+    "ALTER ROLE {} VALID UNTIL '2020-01-01'",
+    "ALTER ROLE {} CONNECTION LIMIT 0",
+    "ALTER ROLE {} NOLOGIN",
     "ALTER ROLE {} NOREPLICATION",
-]  # fmt: skip
+]
 
 
 @pytest.fixture

@@ -221,11 +221,12 @@ def test_haop_killed_in_the_middle_of_a_rebuild_and_the_node_with_it_leaves_what
 RENAMES = {
     "before the first": ('cp -a "$PGDATA" "$PGDATA.clone"; echo rebuild >"$PGDATA.fence"', "rebuild: "),
     "between them": (
-        'cp -a "$PGDATA" "$PGDATA.clone"; mv "$PGDATA" "$PGDATA.replaced"; echo rebuild >"$PGDATA.fence"', "follow: ",
+        'cp -a "$PGDATA" "$PGDATA.clone"; mv "$PGDATA" "$PGDATA.replaced"; echo rebuild >"$PGDATA.fence"',
+        "follow: ",
     ),
     "between them, with no clone": ('mv "$PGDATA" "$PGDATA.replaced"; echo rebuild >"$PGDATA.fence"', "rebuild: "),
     "after the second": ('cp -a "$PGDATA" "$PGDATA.replaced"; echo rebuild >"$PGDATA.fence"', "follow: "),
-}  # fmt: skip
+}
 
 
 @only_local  # the node script's work, and its files are moved by hand

@@ -46,8 +46,9 @@ def refuses_to_start(cluster: Cluster, node: str) -> None:
     cluster.runtime.start(cluster.engine.services()[node])
     wait_until(
         lambda: support.streaming(cluster).last_decision(node).startswith("refuse: fenced"),
-        deadline=20, waiting_for=f"{node} to refuse",
-    )  # fmt: skip
+        deadline=20,
+        waiting_for=f"{node} to refuse",
+    )
     assert node not in {found.name for found in cluster.engine.observe().reachable}
 
 
@@ -92,8 +93,9 @@ def test_where_only_a_rebuild_helps_everybody_says_so_and_the_data_stay_whole(sh
     assert f"haop rebuild {old}" in (denied.value.hint or "")
     ended = up(shop, Quiet())
     assert (ended.health, [f.code for f in ended.findings if f.node == old and f.hint and "rebuild" in f.hint]) == (
-        Health.DEGRADED, ["fenced", "slot-inactive"],
-    )  # fmt: skip
+        Health.DEGRADED,
+        ["fenced", "slot-inactive"],
+    )
     assert "shut down" in support.by_hand(shop, old, 'pg_controldata -D "$PGDATA"'), "it has recovered, and no more"
     support.sql(shop, new, f"GRANT {grant} TO {role}")
     assert start_rejoin(support.streaming(shop), old, rebuild=True) == f"started to clone {new}"

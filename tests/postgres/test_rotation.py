@@ -48,8 +48,10 @@ def fill(cluster: Cluster, mark: str, times: int) -> None:
         say(cluster, f"{mark}-{number}")
     wait_until(
         lambda: (now := files(cluster)[0]).name == "log" and now.stat().st_ino != newest,
-        deadline=60, pause=0.1, waiting_for="the log to be rotated",
-    )  # fmt: skip
+        deadline=60,
+        pause=0.1,
+        waiting_for="the log to be rotated",
+    )
 
 
 def test_a_running_server_fills_its_log_and_nothing_is_lost_or_unbounded(shop: Cluster) -> None:

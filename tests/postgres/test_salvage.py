@@ -220,9 +220,10 @@ def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
     """Bytes of the dead node's WAL are no longer what they were."""
     name = f"{timeline:08X}{at.position >> 32:08X}{(at.position & 0xFFFFFFFF) >> 24:08X}"
     support.by_hand(
-        cluster, node,
+        cluster,
+        node,
         f'printf haop-test-damage | dd of="$PGDATA/pg_wal/{name}" bs=1 seek={at.position % 2**24} conv=notrunc',
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ def load(cluster: Cluster) -> Iterator[Callable[[], Measurement]]:
         seen = ledger.acknowledged()
         wait_until(
             lambda: ledger.acknowledged() > seen + 50, deadline=30, waiting_for="writes to be acknowledged again"
-        )  # fmt: skip
+        )
 
 
 def switch(cluster: Cluster, note: Callable[[str, str], None] = lambda _event, _node: None) -> Switch:

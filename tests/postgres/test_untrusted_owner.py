@@ -220,13 +220,19 @@ def test_the_clients_of_a_drill_can_only_add_to_its_ledger(shop: Cluster) -> Non
         link.cursor().executemany(drilling.INSERT, [drilling.row(1), drilling.row(2)])
         link.execute("INSERT INTO haop_drill.writes VALUES (3, 4), (-5, 6)")
         for attack in (
-            "DELETE FROM haop_drill.writes", "UPDATE haop_drill.writes SET id = 3", "TRUNCATE haop_drill.writes",
-            "DROP TABLE haop_drill.writes", "DROP SCHEMA haop_drill CASCADE", "ALTER SCHEMA haop_drill OWNER TO shop",
-            "ALTER TABLE haop_drill.writes RENAME TO x", "SELECT proof FROM haop_drill.writes",
-            "ALTER SCHEMA haop_drill RENAME TO x", "CREATE VIEW haop_drill.other AS SELECT 1",
+            "DELETE FROM haop_drill.writes",
+            "UPDATE haop_drill.writes SET id = 3",
+            "TRUNCATE haop_drill.writes",
+            "DROP TABLE haop_drill.writes",
+            "DROP SCHEMA haop_drill CASCADE",
+            "ALTER SCHEMA haop_drill OWNER TO shop",
+            "ALTER TABLE haop_drill.writes RENAME TO x",
+            "SELECT proof FROM haop_drill.writes",
+            "ALTER SCHEMA haop_drill RENAME TO x",
+            "CREATE VIEW haop_drill.other AS SELECT 1",
             "CREATE RULE r AS ON INSERT TO haop_drill.writes DO NOTHING",
             "CREATE INDEX ON haop_drill.writes ((evil(1)))",
-        ):  # fmt: skip
+        ):
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 link.execute(attack)
         link.execute(drilling.transaction(5, (0, 1)))

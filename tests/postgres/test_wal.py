@@ -36,8 +36,10 @@ class Server:
         folder.chmod(0o777)
         self._do("initdb", "-D", str(self.data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--wal-segsize=1")
         with (self.data / "postgresql.conf").open("a") as file:
-            file.write(f"port={self.port}\nunix_socket_directories=''\nfsync=off\nshared_buffers=16MB\n"
-                       "max_wal_size=16MB\nmin_wal_size=8MB\nwal_level=replica\nwal_keep_size=64MB\n")  # fmt: skip
+            file.write(
+                f"port={self.port}\nunix_socket_directories=''\nfsync=off\nshared_buffers=16MB\n"
+                "max_wal_size=16MB\nmin_wal_size=8MB\nwal_level=replica\nwal_keep_size=64MB\n"
+            )
 
     def _do(self, program: str, *arguments: str) -> str:
         done = run((str(self._bin / program), *arguments), run_as=self._run_as, cwd=Path("/"))
@@ -104,8 +106,10 @@ def work(server: Server, turns: int) -> list[Lsn]:
         for _ in range(turns):
             kind = random.choice(("rows", "rows", "long", "switch", "pages", "message"))
             if kind == "rows":
-                link.execute("INSERT INTO t SELECT g, repeat('x', (random() * 200)::int) FROM generate_series(1, %s) g",
-                             [random.randrange(1, 2000)])  # fmt: skip
+                link.execute(
+                    "INSERT INTO t SELECT g, repeat('x', (random() * 200)::int) FROM generate_series(1, %s) g",
+                    [random.randrange(1, 2000)],
+                )
             elif kind == "long":
                 link.execute("SELECT pg_logical_emit_message(true, 'x', repeat('y', %s))", [random.randrange(300_000)])
             elif kind == "switch":

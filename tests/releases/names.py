@@ -34,12 +34,14 @@ nodes = [{name = "db1", port = 5432}, {name = "db2", port = 5433}]
 """
 # Between them, these make haop look for every key: an optional table is read only if it is there.
 CONFIGURATIONS = (
-    _COMMON + """
+    _COMMON
+    + """
     cluster = {name = "shop", postgres = 17, runtime = "local", engine = "streaming"}
     web = {url = "http://127.0.0.1:8000"}
     objectives.kill = {}
     """,
-    _COMMON + """
+    _COMMON
+    + """
     cluster = {name = "shop", postgres = 17, runtime = "compose"}
     backup = {repository = "/backups", times = []}
     offsite = {store = "s3://backups"}
@@ -47,11 +49,12 @@ CONFIGURATIONS = (
     monitoring = {}
     web = {}
     """,
-    _COMMON + """
+    _COMMON
+    + """
     cluster = {name = "shop", postgres = 17, runtime = "hosts", engine = "patroni"}
     hosts = [{name = "h1"}]
     """,
-)  # fmt: skip
+)
 
 
 def main() -> None:
@@ -165,12 +168,21 @@ def variables() -> Iterator[str]:
 
 def findings() -> Iterator[str]:
     """Codes of status, doctor, check and adopt, and the ids of the kit's system checks."""
-    words = [word for _, call in CALLS for each in call.keywords if each.arg in {"code", "check", "id"}
-             for word in literals(each.value)]  # fmt: skip
+    words = [
+        word
+        for _, call in CALLS
+        for each in call.keywords
+        if each.arg in {"code", "check", "id"}
+        for word in literals(each.value)
+    ]
     # The rules of adopt are tuples of a condition, a code, a message and a hint.
     rules = nodes(ast.Tuple, {path: tree for path, tree in SOURCES.items() if "adopt" in str(path.relative_to(ROOT))})
-    words += [word for rule in rules if len(rule.elts) == 4 and not isinstance(rule.elts[0], ast.Constant)
-              for word in literals(rule.elts[1])]  # fmt: skip
+    words += [
+        word
+        for rule in rules
+        if len(rule.elts) == 4 and not isinstance(rule.elts[0], ast.Constant)
+        for word in literals(rule.elts[1])
+    ]
     words += [check.code for check in instances("Check") if hasattr(check, "code")]
     return (word for word in words if re.fullmatch(r"[a-z][a-z0-9_-]*|haop\.[EWI]\d+", word))
 

@@ -34,9 +34,13 @@ pytestmark = pytest.mark.timeout(1500)
 
 def write(version: Version, project: Path, first: int, last: int) -> None:
     version.run(
-        project, "psql", "-c", "CREATE TABLE IF NOT EXISTS ledger (id int PRIMARY KEY)",
-        "-c", f"ALTER TABLE ledger OWNER TO shop; INSERT INTO ledger SELECT generate_series({first}, {last})",
-    )  # fmt: skip
+        project,
+        "psql",
+        "-c",
+        "CREATE TABLE IF NOT EXISTS ledger (id int PRIMARY KEY)",
+        "-c",
+        f"ALTER TABLE ledger OWNER TO shop; INSERT INTO ledger SELECT generate_series({first}, {last})",
+    )
 
 
 def rows(project: Path) -> list[int]:
@@ -149,8 +153,10 @@ def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
         notes = [repository / name for name in ("offsite.copied", "offsite.backups")]  # empty until one is complete
         wait_until(
             lambda: all(note.exists() and note.read_text().strip() for note in notes),
-            deadline=180, pause=0.2, waiting_for="the copy",
-        )  # fmt: skip
+            deadline=180,
+            pause=0.2,
+            waiting_for="the copy",
+        )
         old.run(project, "down", "--volumes", "--yes")
         shutil.rmtree(repository)
         repository.mkdir()
@@ -172,8 +178,10 @@ def test_a_store_that_a_released_rehearsal_has_written_to_gives_production_back(
         old.run(project, "up", "--yes", code=usual_code(project))
         wait_until(
             lambda: all(note.exists() and note.read_text().strip() for note in notes),
-            deadline=180, pause=0.2, waiting_for="the copy",
-        )  # fmt: skip
+            deadline=180,
+            pause=0.2,
+            waiting_for="the copy",
+        )
 
     with Store("127.0.0.1").running() as store, released(SECOND) as old, project_of(old, "local") as project:
         repository = project.with_name("backups")

@@ -51,10 +51,12 @@ def test_a_setting_gives_events_their_former_names(folder, haop):
     """)
     recorded = [("guard repair", "done"), ("guard sync", "done"), ("guard sync", "failed"), ("container", "exited")]
     (folder / ".haop").mkdir()
-    (folder / ".haop/events.jsonl").write_text("".join(
-        json.dumps({"at": "2026-01-31T12:00:00+00:00", "actor": "ops", "action": action, "outcome": outcome}) + "\n"
-        for action, outcome in recorded
-    ))  # fmt: skip
+    (folder / ".haop/events.jsonl").write_text(
+        "".join(
+            json.dumps({"at": "2026-01-31T12:00:00+00:00", "actor": "ops", "action": action, "outcome": outcome}) + "\n"
+            for action, outcome in recorded
+        )
+    )
 
     def shown():
         return [

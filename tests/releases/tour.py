@@ -118,8 +118,19 @@ class Tour:
     def adopt(self) -> None:
         name, port = f"{self.project.name}-old", support.free_ports(2)
         try:
-            docker("run", "--detach", "--name", name, "--env", "POSTGRES_PASSWORD=old", "--env", "POSTGRES_DB=shop",
-                   "--publish", f"127.0.0.1:{port}:5432", "postgres:15")  # fmt: skip
+            docker(
+                "run",
+                "--detach",
+                "--name",
+                name,
+                "--env",
+                "POSTGRES_PASSWORD=old",
+                "--env",
+                "POSTGRES_DB=shop",
+                "--publish",
+                f"127.0.0.1:{port}:5432",
+                "postgres:15",
+            )
             ready = ("exec", name, "pg_isready", "--host=127.0.0.1")
             wait_until(lambda: not ask(*ready).returncode, deadline=120, pause=0.3, waiting_for=f"{name} to start")
             self.visit("adopt --dry-run", name, str(self.project.with_name(f"{name}-ha")))

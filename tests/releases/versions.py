@@ -52,9 +52,15 @@ class Version:
     def _python(self, *arguments: str, cwd: Path, stdin: str = "") -> subprocess.CompletedProcess:
         environment = {**os.environ, "PYTHONPATH": str(self.root)}  # an inherited one could name another haop
         return subprocess.run(
-            (self.python, "-P", *arguments), cwd=cwd, env=environment, input=stdin, capture_output=True, text=True,
-            timeout=500, check=False,
-        )  # fmt: skip
+            (self.python, "-P", *arguments),
+            cwd=cwd,
+            env=environment,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=500,
+            check=False,
+        )
 
 
 TODAY = Version("this checkout", CHECKOUT, sys.executable)
@@ -114,9 +120,15 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
         postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.available()[0]
         port = support.free_ports(2, 11000, 500) if runtime == "hosts" else support.free_ports(2)
         version.run(
-            folder, "init", name, "--database=shop", f"--runtime={runtime}", f"--postgres={postgres}",
-            f"--first-port={port}", *(["--engine=patroni"] if runtime == "hosts" else []),
-        )  # fmt: skip
+            folder,
+            "init",
+            name,
+            "--database=shop",
+            f"--runtime={runtime}",
+            f"--postgres={postgres}",
+            f"--first-port={port}",
+            *(["--engine=patroni"] if runtime == "hosts" else []),
+        )
         project = folder / name
         config = (project / "haop.toml").read_text()
         config = re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config)

@@ -24,5 +24,12 @@ class Echo(Sidecar):
 
     def service(self, around: Surroundings) -> Service:
         script = {"echo.sh": Path(__file__).with_name("echo.sh")}
-        return Service(name=self.name, image=self.image, script="echo.sh", files=script, port=self.port, listens_on=7,
-                       environment={"NODES": ",".join(around.nodes)})  # fmt: skip
+        return Service(
+            name=self.name,
+            image=self.image,
+            script="echo.sh",
+            files=script,
+            port=self.port,
+            listens_on=7,
+            environment={"NODES": ",".join(around.nodes)},
+        )

@@ -34,12 +34,20 @@ class Single:
 
     def services(self) -> Mapping[str, Service]:
         node, script = self.spec.nodes[0], Path(__file__).with_suffix(".sh")
-        return {node.name: Service(
-            name=node.name, kind=Kind.NODE, image=node_image(self.spec), script=script.name,
-            files={script.name: script}, secrets={PurePosixPath("password"): self.secrets.postgres_password},
-            port=node.port, listens_on=5432, volume=Volume(target=layout(self.spec.postgres).mount),
-            capabilities=("CHOWN", "SETGID", "SETUID"),
-        )}  # fmt: skip
+        return {
+            node.name: Service(
+                name=node.name,
+                kind=Kind.NODE,
+                image=node_image(self.spec),
+                script=script.name,
+                files={script.name: script},
+                secrets={PurePosixPath("password"): self.secrets.postgres_password},
+                port=node.port,
+                listens_on=5432,
+                volume=Volume(target=layout(self.spec.postgres).mount),
+                capabilities=("CHOWN", "SETGID", "SETUID"),
+            )
+        }
 
     def places(self) -> Mapping[str, Endpoint]:
         return {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}

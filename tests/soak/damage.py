@@ -25,10 +25,11 @@ def damage(cluster: Cluster, node: str) -> str:
     finally:
         cluster.runtime.kill(node)
     support.by_hand(
-        cluster, node,
+        cluster,
+        node,
         "printf '\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252' | "
         f'dd of="$PGDATA/pg_wal/{name}" bs=1 seek={int(str(offset)) + 4000} conv=notrunc 2>/dev/null',
-    )  # fmt: skip
+    )
     return f"damaged {Lsn(middle)} of {node}; standbys had received {received}, it had flushed {end}"
 
 
@@ -42,8 +43,9 @@ def _unsent(cluster: Cluster, node: str) -> tuple[Lsn, Lsn, Lsn]:
     end = _position(cluster, node, "pg_current_wal_insert_lsn()")
     wait_until(
         lambda: _position(cluster, node, "pg_current_wal_flush_lsn()") >= end,
-        deadline=20, waiting_for="WAL to be flushed",
-    )  # fmt: skip
+        deadline=20,
+        waiting_for="WAL to be flushed",
+    )
     return received, max(received, begin), end
 
 
@@ -53,12 +55,23 @@ def run_volume(cluster: Cluster, node: str) -> str:
     runtime = support.containers(cluster)
     stacks.ask("rm", "--force", stray)  # of an earlier event
     stacks.docker(
-        "run", "--detach", "--name", stray, "--network", cluster.project.spec.name,
-        "--volumes-from", stacks.container(cluster, node), "--user", "postgres", "--entrypoint", "sh",
-        f"postgres:{cluster.project.spec.postgres}", "-euc",
+        "run",
+        "--detach",
+        "--name",
+        stray,
+        "--network",
+        cluster.project.spec.name,
+        "--volumes-from",
+        stacks.container(cluster, node),
+        "--user",
+        "postgres",
+        "--entrypoint",
+        "sh",
+        f"postgres:{cluster.project.spec.postgres}",
+        "-euc",
         f'cd "{runtime.stack.data}"; rm -f postmaster.pid; eval "set -- $(cat postmaster.opts)"; exec "$@" '
         "-c ssl=off",  # the certificate is in the memory of the other container
-    )  # fmt: skip
+    )
     return stray
 
 

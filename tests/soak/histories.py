@@ -94,9 +94,14 @@ def drawn(seed: int, kinds: Sequence[Kind] = tuple(Kind), longest: int = 6) -> H
     nodes, durability, major = dice.choice((2, 3)), dice.choice(("async", "sync")), dice.choice(_MAJORS)
     events = tuple(_event(dice, possible) for _ in range(dice.randint(3, longest)))
     return History(
-        seed=seed, runtime=runtime, nodes=nodes, durability=durability, major=major, events=events,
+        seed=seed,
+        runtime=runtime,
+        nodes=nodes,
+        durability=durability,
+        major=major,
+        events=events,
         kept=tuple(range(len(events))),
-    )  # fmt: skip
+    )
 
 
 def named(text: str) -> History:

@@ -82,9 +82,12 @@ def judge_loss(missing: Sequence[Ack], gaps: Sequence[Gap]) -> list[Problem]:
         return []
     first = min(untold, key=lambda ack: ack.at)
     return [
-        Problem("lost", f"{len(untold)} acknowledged rows are gone and nothing says so; the first: {first.number} "
-        f"of {first.node}, timeline {first.timeline}, {first.lsn}")
-    ]  # fmt: skip
+        Problem(
+            "lost",
+            f"{len(untold)} acknowledged rows are gone and nothing says so; the first: {first.number} "
+            f"of {first.node}, timeline {first.timeline}, {first.lsn}",
+        )
+    ]
 
 
 def judge_split(acks: Sequence[Ack]) -> list[Problem]:
@@ -98,15 +101,21 @@ def judge_split(acks: Sequence[Ack]) -> list[Problem]:
         if late:
             whose = ", ".join(sorted({f"{ack.node} (timeline {ack.timeline})" for ack in late}))
             seconds = max(ack.at for ack in late) - earliest.at
-            found.append(Problem("split", f"{whose} acknowledged {len(late)} writes after {earliest.node} "
-                                          f"(timeline {timeline}) had, for {seconds:.2f} s"))  # fmt: skip
+            found.append(
+                Problem(
+                    "split",
+                    f"{whose} acknowledged {len(late)} writes after {earliest.node} "
+                    f"(timeline {timeline}) had, for {seconds:.2f} s",
+                )
+            )
     owners: dict[int, set[str]] = {}
     for ack in acks:
         owners.setdefault(ack.timeline, set()).add(ack.node)
     found += [
         Problem("timeline", f"{' and '.join(sorted(nodes))} both acknowledged writes on timeline {timeline}")
-        for timeline, nodes in owners.items() if len(nodes) > 1
-    ]  # fmt: skip
+        for timeline, nodes in owners.items()
+        if len(nodes) > 1
+    ]
     return found
 
 
@@ -127,10 +136,14 @@ def judge_overlap(sightings: Iterable[Sighting]) -> list[Problem]:
 def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
     """Every standby has what the primary has, and nothing else."""
     return [
-        Problem("diverged", f"{node} has {len(theirs - rows[primary])} rows that {primary} has not, "
-                            f"and lacks {len(rows[primary] - theirs)}")
-        for node, theirs in rows.items() if theirs != rows[primary]
-    ]  # fmt: skip
+        Problem(
+            "diverged",
+            f"{node} has {len(theirs - rows[primary])} rows that {primary} has not, "
+            f"and lacks {len(rows[primary] - theirs)}",
+        )
+        for node, theirs in rows.items()
+        if theirs != rows[primary]
+    ]
 
 
 def _covers(gap: Gap, lsn: Lsn) -> bool:

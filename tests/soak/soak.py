@@ -55,14 +55,25 @@ class Outcome:
     def line(self) -> str:
         """The line of the results file."""
         history = self.history
-        return json.dumps({
-            "seed": history.seed, "runtime": history.runtime, "nodes": history.nodes, "durability": history.durability,
-            "major": history.major, "events": [str(event) for event in history.events], "kept": history.kept,
-            "outcome": self.word, "problems": [problem.message for problem in self.problems],
-            "acknowledged": self.acknowledged, "lost": self.lost,
-            "told": [[str(gap.begin), str(gap.end) if gap.end else None] for gap in self.gaps],
-            "healed": self.healed, "seconds": round(self.seconds, 1), "commit": _commit(),
-        })  # fmt: skip
+        return json.dumps(
+            {
+                "seed": history.seed,
+                "runtime": history.runtime,
+                "nodes": history.nodes,
+                "durability": history.durability,
+                "major": history.major,
+                "events": [str(event) for event in history.events],
+                "kept": history.kept,
+                "outcome": self.word,
+                "problems": [problem.message for problem in self.problems],
+                "acknowledged": self.acknowledged,
+                "lost": self.lost,
+                "told": [[str(gap.begin), str(gap.end) if gap.end else None] for gap in self.gaps],
+                "healed": self.healed,
+                "seconds": round(self.seconds, 1),
+                "commit": _commit(),
+            }
+        )
 
 
 def run(history: History, *, calm: bool = False) -> Outcome:
@@ -71,9 +82,14 @@ def run(history: History, *, calm: bool = False) -> Outcome:
     begun = time.monotonic()
     with support.folder() as folder, ExitStack() as opened:
         cluster = support.make_project(
-            folder / "shop", runtime=history.runtime, nodes=history.nodes, postgres=history.major,
-            durability=history.durability, guard=True, parameters=parameters,
-        )  # fmt: skip
+            folder / "shop",
+            runtime=history.runtime,
+            nodes=history.nodes,
+            postgres=history.major,
+            durability=history.durability,
+            guard=True,
+            parameters=parameters,
+        )
         if history.has(Kind.FULL_DISK):
             names = [node.name for node in cluster.project.spec.nodes]
             opened.enter_context(small_disks(cluster, names, folder))
@@ -130,9 +146,15 @@ class _Run:
         if self._problems or self._healed:
             self._tell_all()
         return Outcome(
-            history=self._history, problems=tuple(self._problems), acknowledged=len(acks), lost=len(missing),
-            gaps=gaps, healed=tuple(self._healed), seconds=time.monotonic() - begun, log=tuple(self._stage.log),
-        )  # fmt: skip
+            history=self._history,
+            problems=tuple(self._problems),
+            acknowledged=len(acks),
+            lost=len(missing),
+            gaps=gaps,
+            healed=tuple(self._healed),
+            seconds=time.monotonic() - begun,
+            log=tuple(self._stage.log),
+        )
 
     def _make_tables(self) -> None:
         cluster = self._cluster
@@ -164,8 +186,10 @@ class _Run:
         try:
             wait_until(
                 lambda: sum(line["sent"] > now for line in _lines(written)) > 5,
-                deadline=60, pause=0.2, waiting_for="writes",
-            )  # fmt: skip
+                deadline=60,
+                pause=0.2,
+                waiting_for="writes",
+            )
         except DeadlineExceeded:
             self._problems.append(Problem("no-writes", "no client can write though all is well"))
 

@@ -53,16 +53,24 @@ class Stage:
         self._frozen_guards: list[int] = []
         self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
         self._acts: dict[Kind, Callable[[str, float], object]] = {
-            Kind.KILL: self._kill, Kind.STOP: self._stop, Kind.FREEZE: self._freeze, Kind.THAW: self._thaw,
-            Kind.PARTITION: self._partition, Kind.FULL_DISK: self._full_disk, Kind.DAMAGE: self._damage,
-            Kind.HAND_RESTART: self._hand_restart, Kind.HAND_START: self._hand_start,
-            Kind.GUARD_KILL: self._guard_kill, Kind.GUARD_FREEZE: self._guard_freeze,
-            Kind.HOLD: self._hold, Kind.DOUBLE: self._double,
+            Kind.KILL: self._kill,
+            Kind.STOP: self._stop,
+            Kind.FREEZE: self._freeze,
+            Kind.THAW: self._thaw,
+            Kind.PARTITION: self._partition,
+            Kind.FULL_DISK: self._full_disk,
+            Kind.DAMAGE: self._damage,
+            Kind.HAND_RESTART: self._hand_restart,
+            Kind.HAND_START: self._hand_start,
+            Kind.GUARD_KILL: self._guard_kill,
+            Kind.GUARD_FREEZE: self._guard_freeze,
+            Kind.HOLD: self._hold,
+            Kind.DOUBLE: self._double,
             Kind.FAILOVER: lambda *_: self.begin("failover", "--yes"),
             Kind.UP: lambda *_: self.begin("up", "--yes"),
             Kind.SWITCHOVER: lambda *_: self.begin("switchover", "--yes"),
             Kind.RESTART: lambda node, _: self.begin("restart", node, "--yes"),
-        }  # fmt: skip
+        }
 
     def play(self, event: Event) -> None:
         """Let it happen to the node that it means now, and wait until it is time for the next."""
@@ -105,8 +113,10 @@ class Stage:
             file.flush()
             command = subprocess.Popen(
                 (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), *arguments),
-                stdin=subprocess.DEVNULL, stdout=file, stderr=file,
-            )  # fmt: skip
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+            )
         self._running.append((told, command))
         return command
 
@@ -224,10 +234,11 @@ class Stage:
             self.command("failover", "--yes")
             if isinstance(self.cluster.runtime, LocalRuntime):
                 support.by_hand(
-                    self.cluster, node,
+                    self.cluster,
+                    node,
                     'rm -f "$PGDATA/postmaster.pid"; options=$(sed "s/^[^ ]* //" "$PGDATA/postmaster.opts"); '
                     'pg_ctl start -w -t 20 -l "$PGDATA.hand.log" -o "$options"',
-                )  # fmt: skip
+                )
             else:
                 self._strays.append(damage.run_volume(self.cluster, node))
             time.sleep(2)

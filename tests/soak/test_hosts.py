@@ -94,9 +94,16 @@ def node_killed(site, dice):
 
 
 EVENTS = (
-    down_and_up_with_a_host_late, power_cut, etcd_lost_on_one, etcd_lost_on_all, host_replaced, host_renumbered,
-    host_added_or_removed, passwords_rotated_with_a_host_off, node_killed,
-)  # fmt: skip
+    down_and_up_with_a_host_late,
+    power_cut,
+    etcd_lost_on_one,
+    etcd_lost_on_all,
+    host_replaced,
+    host_renumbered,
+    host_added_or_removed,
+    passwords_rotated_with_a_host_off,
+    node_killed,
+)
 # A primary may crash in these, and an asynchronous one may have acknowledged what no standby has.
 CRASHES = (power_cut, host_replaced, host_renumbered, passwords_rotated_with_a_host_off, node_killed)
 

@@ -14,17 +14,39 @@ from haop.model.adoption import Mount, OldContainer, OldDatabase, OldRole, OldSe
 from haop.postgres.scram import matches, verifier
 
 OLD = OldContainer(
-    id="1", name="shop-db-1", image="postgres:17", service="db", stack="shop", running=True, restart="always",
-    removed_when_stopped=False, ours=False, user="", password="secret",
+    id="1",
+    name="shop-db-1",
+    image="postgres:17",
+    service="db",
+    stack="shop",
+    running=True,
+    restart="always",
+    removed_when_stopped=False,
+    ours=False,
+    user="",
+    password="secret",
     environment={"PG_MAJOR": "17", "PGDATA": "/var/lib/postgresql/data", "POSTGRES_USER": "shop"},
-    mounts=(Mount("shop_data", "/var/lib/postgresql/data"),), published={5432: ("0.0.0.0", 5432)},  # noqa: S104 - found
-)  # fmt: skip
+    mounts=(Mount("shop_data", "/var/lib/postgresql/data"),),
+    published={5432: ("0.0.0.0", 5432)},  # noqa: S104 - found
+)
 SERVER = OldServer(
-    major=17, data="/var/lib/postgresql/data", port=5432, in_recovery=False, checksums=False, tls=False, bytes=2**20,
+    major=17,
+    data="/var/lib/postgresql/data",
+    port=5432,
+    in_recovery=False,
+    checksums=False,
+    tls=False,
+    bytes=2**20,
     databases=(OldDatabase("postgres", "shop", True), OldDatabase("shop", "shop", True)),
-    roles=(OldRole("shop", True, True, verifier("secret")),), tablespaces=(), slots=(), receivers=0, settings={},
-    rules=(), lax=False, free_bytes=2**40,
-)  # fmt: skip
+    roles=(OldRole("shop", True, True, verifier("secret")),),
+    tablespaces=(),
+    slots=(),
+    receivers=0,
+    settings={},
+    rules=(),
+    lax=False,
+    free_bytes=2**40,
+)
 
 
 @pytest.mark.parametrize(
@@ -99,11 +121,24 @@ def test_the_applications_database_is_told_or_asked_for() -> None:
 
 
 def test_settings_are_carried_over_unless_haop_decides_them() -> None:
-    settings = {"work_mem": "8MB", "TimeZone": "UTC", "wal_level": "logical", "max_wal_senders": "2", "fsync": "off",
-                "max_replication_slots": "20", "password_encryption": "md5", "listen_addresses": "*"}  # fmt: skip
+    settings = {
+        "work_mem": "8MB",
+        "TimeZone": "UTC",
+        "wal_level": "logical",
+        "max_wal_senders": "2",
+        "fsync": "off",
+        "max_replication_slots": "20",
+        "password_encryption": "md5",
+        "listen_addresses": "*",
+    }
     kept, dropped = carried(replace(SERVER, settings=settings), nodes=3)
-    assert kept == {"work_mem": "8MB", "timezone": "UTC", "fsync": "off", "max_replication_slots": "20",
-                    "wal_log_hints": "on"}  # fmt: skip
+    assert kept == {
+        "work_mem": "8MB",
+        "timezone": "UTC",
+        "fsync": "off",
+        "max_replication_slots": "20",
+        "wal_log_hints": "on",
+    }
     assert dropped == ["wal_level", "max_wal_senders", "password_encryption"]
 
 

@@ -49,11 +49,21 @@ FORK = Lsn(4 * SIZE + 100)
 def lines_of(*more):
     """A segment an hour, 0 to 9 without the fifth; a failover in the fourth; full backups at 1 and 6, changes at 2."""
     return [
-        "format 3", f"current {seconds(10)}", *backup(1, 1), *backup(2, 1, FIRST), *backup(6, 2),
-        *segments(1, range(4)), *segments(1, [4], form=".partial"), *segments(2, [4, 6, 7, 8]),
-        *segments(2, [9], form=".partial"), f"text wal/00000002.history 1\t{FORK}\tno recovery target specified",
-        f"text points {Lsn(3 * SIZE)} {seconds(3)} early 1", "text points torn", "something else", *more,
-    ]  # fmt: skip
+        "format 3",
+        f"current {seconds(10)}",
+        *backup(1, 1),
+        *backup(2, 1, FIRST),
+        *backup(6, 2),
+        *segments(1, range(4)),
+        *segments(1, [4], form=".partial"),
+        *segments(2, [4, 6, 7, 8]),
+        *segments(2, [9], form=".partial"),
+        f"text wal/00000002.history 1\t{FORK}\tno recovery target specified",
+        f"text points {Lsn(3 * SIZE)} {seconds(3)} early 1",
+        "text points torn",
+        "something else",
+        *more,
+    ]
 
 
 def repository(*more: str) -> Repository:

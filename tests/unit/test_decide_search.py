@@ -176,12 +176,32 @@ def lose_the_events(world: World, _: Server) -> None:
 HAPPENINGS: dict[str, Callable[[World, Server], None]] = {
     each.__name__: each
     for each in (
-        kill, stop, hang, resume, cut, block, mend, be_slow, lose_the_disk, damage_the_wal, delete_the_data,
-        refuse_promotion, start, end_sessions, restart, pause_the_guard, resume_the_guard, kill_the_guard,
-        start_the_guard, freeze_the_guard, lose_the_events, serve_by_hand, follow_another,
+        kill,
+        stop,
+        hang,
+        resume,
+        cut,
+        block,
+        mend,
+        be_slow,
+        lose_the_disk,
+        damage_the_wal,
+        delete_the_data,
+        refuse_promotion,
+        start,
+        end_sessions,
+        restart,
+        pause_the_guard,
+        resume_the_guard,
+        kill_the_guard,
+        start_the_guard,
+        freeze_the_guard,
+        lose_the_events,
+        serve_by_hand,
+        follow_another,
         restart_the_guard,
     )
-}  # fmt: skip
+}
 PAUSES = st.sampled_from((0.0, 0.125, 0.25, 0.375, 0.5, 0.75, 1.0, 2.0, 3.0, 6.0, 15.0, 30.0))
 # Twice: what most bad days begin with.
 WHAT = st.sampled_from(
@@ -227,26 +247,36 @@ def _leave_alone(world: World) -> None:
 
 @seed(SEED)
 @settings(
-    max_examples=EXAMPLES, deadline=None, database=None, suppress_health_check=[HealthCheck.too_slow],
+    max_examples=EXAMPLES,
+    deadline=None,
+    database=None,
+    suppress_health_check=[HealthCheck.too_slow],
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
-)  # fmt: skip
+)
 @given(count=st.integers(2, 3), sturdy=st.booleans(), events=EVENTS)
 # A standby needs, to become consistent, what the primary has lost when it recovers.
 @example(
-    count=2, sturdy=False,
-    events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)],
-)  # fmt: skip
+    count=2, sturdy=False, events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)]
+)
 # The last primary's WAL is damaged, and an earlier one waits for it: it is primary again.
 @example(
-    count=3, sturdy=True,
-    events=[(0.0, "block", 0), (3.0, "kill", 2), (0.0, "damage_the_wal", 1), (0.75, "hang", 1), (6.0, "hang", 0),
-            (15.0, "be_slow", 0)],
-)  # fmt: skip
+    count=3,
+    sturdy=True,
+    events=[
+        (0.0, "block", 0),
+        (3.0, "kill", 2),
+        (0.0, "damage_the_wal", 1),
+        (0.75, "hang", 1),
+        (6.0, "hang", 0),
+        (15.0, "be_slow", 0),
+    ],
+)
 # A primary that has hung for half a minute goes on in the moment in which there is a candidate again.
 @example(
-    count=2, sturdy=True,
+    count=2,
+    sturdy=True,
     events=[(0.0, "block", 1), (0.0, "kill", 0), (0.0, "restart_the_guard", 0), (0.5, "hang", 0), (30.0, "block", 0)],
-)  # fmt: skip
+)
 def test_whatever_happens_nothing_is_lost_and_one_primary_remains(
     count: int, sturdy: bool, events: list[Event]
 ) -> None:

@@ -38,17 +38,35 @@ GB, MB = 2**30, 2**20
 WEB = Web(image="web@sha256:00")
 
 SECRETS = Secrets(
-    replication_user="replicator", rewind_user="rewinder", monitor_user="monitor", postgres_password="a" * 20,
-    database_password="b" * 20, replication_password="c" * 20, rewind_password="d" * 20, monitor_password="e" * 20,
-    values={"REDIS_PASSWORD": "f" * 20}, cluster_id="1",
-)  # fmt: skip
+    replication_user="replicator",
+    rewind_user="rewinder",
+    monitor_user="monitor",
+    postgres_password="a" * 20,
+    database_password="b" * 20,
+    replication_password="c" * 20,
+    rewind_password="d" * 20,
+    monitor_password="e" * 20,
+    values={"REDIS_PASSWORD": "f" * 20},
+    cluster_id="1",
+)
 SETTINGS = {
-    "max_connections": "100", "max_worker_processes": "8", "max_wal_senders": "8", "max_prepared_transactions": "0",
-    "max_locks_per_transaction": "64", "max_slot_wal_keep_size": str(4 * GB), "wal_keep_size": str(256 * MB),
-    "max_wal_size": str(GB), "shared_buffers": str(128 * MB), "fsync": "on", "full_page_writes": "on",
-    "synchronous_commit": "on", "wal_level": "replica", "hot_standby_feedback": "on", "listen_addresses": "127.0.0.1",
+    "max_connections": "100",
+    "max_worker_processes": "8",
+    "max_wal_senders": "8",
+    "max_prepared_transactions": "0",
+    "max_locks_per_transaction": "64",
+    "max_slot_wal_keep_size": str(4 * GB),
+    "wal_keep_size": str(256 * MB),
+    "max_wal_size": str(GB),
+    "shared_buffers": str(128 * MB),
+    "fsync": "on",
+    "full_page_writes": "on",
+    "synchronous_commit": "on",
+    "wal_level": "replica",
+    "hot_standby_feedback": "on",
+    "listen_addresses": "127.0.0.1",
     "password_encryption": "scram-sha-256",
-}  # fmt: skip
+}
 
 
 PATRONI = {"ttl": 20, "loop_wait": 5, "retry_timeout": 5, "failsafe_mode": True, "synchronous_mode": "quorum"}
@@ -69,9 +87,12 @@ def verifier(password: str) -> str:
 
 
 VERIFIERS = {
-    "postgres": verifier("a" * 20), "shop": verifier("b" * 20), "replicator": verifier("c" * 20),
-    "rewinder": verifier("d" * 20), "monitor": verifier("e" * 20),
-}  # fmt: skip
+    "postgres": verifier("a" * 20),
+    "shop": verifier("b" * 20),
+    "replicator": verifier("c" * 20),
+    "rewinder": verifier("d" * 20),
+    "monitor": verifier("e" * 20),
+}
 
 
 def rule(line: int, databases: str, address: str = "samenet", method: str = "scram-sha-256") -> Rule:
@@ -81,24 +102,37 @@ def rule(line: int, databases: str, address: str = "samenet", method: str = "scr
 def well(runtime: str) -> Facts:
     """A pair that is as it should be: db1 is the primary."""
     spec = haop_toml(
-        runtime=runtime, places=PLACES if runtime == "hosts" else None, compose=ComposeSpec(image="postgres:18.1"),
+        runtime=runtime,
+        places=PLACES if runtime == "hosts" else None,
+        compose=ComposeSpec(image="postgres:18.1"),
         sidecars={"redis": Redis(image="redis:7.2"), "web": WEB} if runtime == "compose" else {},
-    )  # fmt: skip
+    )
     if runtime == "hosts":
         spec = replace(spec, durability=Durability.SYNC, nodes=(*spec.nodes, NodeSpec("db3", 5434)))
     server = ServerSeen(
-        in_recovery=False, settings=SETTINGS, verifiers=VERIFIERS,
+        in_recovery=False,
+        settings=SETTINGS,
+        verifiers=VERIFIERS,
         rules=(rule(1, "all"), rule(2, "replication"), replace(rule(3, "replication"), kind="local", address="")),
-        databases={"shop": "shop", "postgres": "postgres"}, slots=(slot("db2"),),
-    )  # fmt: skip
+        databases={"shop": "shop", "postgres": "postgres"},
+        slots=(slot("db2"),),
+    )
     voter = VoterSeen(version="3.6.14", fsync_seconds=0.002)
     outlook = OutlookSeen(trips={"db2:5432": 0.001}, closed={}, packages={"libc6": "2.36"})
     container = ContainerSeen(
-        running=True, restart="unless-stopped", fence="", stop_signal="SIGINT", stop_seconds=120,
-        health=("CMD", "sh", "/etc/haop/health.sh"), published=("127.0.0.1:5432",), leaking=(), outdated=False,
-        memory_bytes=0, mounts=(MountSeen(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
+        running=True,
+        restart="unless-stopped",
+        fence="",
+        stop_signal="SIGINT",
+        stop_seconds=120,
+        health=("CMD", "sh", "/etc/haop/health.sh"),
+        published=("127.0.0.1:5432",),
+        leaking=(),
+        outdated=False,
+        memory_bytes=0,
+        mounts=(MountSeen(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
         common_share=False,
-    )  # fmt: skip
+    )
     place = PlaceSeen(filesystem="/dev/vda", free_bytes=50 * GB, size_bytes=100 * GB, mode=0o700, owned=True)
     status = cluster(primary("db1"), standby("db2"))
     services = [*spec.sidecars, "db1", "db2"] if runtime == "compose" else []
@@ -237,14 +271,29 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("env-readable", project(env_mode=0o640), E, None, "mode 640"),
     ("secrets-readable", project(exposed=((".haop/tls/ca.key", 0o644),)), E, None, ".haop/tls/ca.key"),
     ("folder-writable", project(writable=(("haop.toml", 0o666),)), W, None, "haop.toml is writable by other users"),
-    ("link-among-data", project(links=((".haop/local/db1/log", "/etc/shadow"),)), W, None,
-     "a symbolic link to /etc/shadow"),
-    ("application-superuser", server("db1", powers={"shop": "a superuser", "dba": "a superuser"}), W, None,
-     "role shop is a superuser"),
+    (
+        "link-among-data",
+        project(links=((".haop/local/db1/log", "/etc/shadow"),)),
+        W,
+        None,
+        "a symbolic link to /etc/shadow",
+    ),
+    (
+        "application-superuser",
+        server("db1", powers={"shop": "a superuser", "dba": "a superuser"}),
+        W,
+        None,
+        "role shop is a superuser",
+    ),
     ("search-path-set", server("db1", search_path='evil, "pg_catalog"'), W, None, "come before PostgreSQL's own"),
     ("search-path-set", server("db1", search_path="shop, public"), I, None, "sets search_path to shop, public"),
-    ("definer-open", server("db1", definers=("public.pay(integer)",)), W, None,
-     "public.pay(integer) runs as a superuser"),
+    (
+        "definer-open",
+        server("db1", definers=("public.pay(integer)",)),
+        W,
+        None,
+        "public.pay(integer) runs as a superuser",
+    ),
     ("engine-lets-in", machine(engine=20), I, None, "Docker 20 lets machines"),
     ("password-committed", project(leaks=("haop.toml",)), E, None, "haop.toml holds a password"),
     ("env-tracked", project(git=GitSeen(tracked=(".env",))), E, None, ".env is tracked"),
@@ -274,11 +323,15 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("data-mode", place("db2", owned=False), E, "db2", "does not belong to the server's user"),
     ("not-durable", setting("db1", fsync="off"), E, "db1", "fsync is off"),
     ("not-durable", setting("db2", full_page_writes="off"), E, "db2", "full_page_writes is off"),
-    ("not-durable", both(spec(parameters={"fsync": "off"}),
-                         gone), E, None, "fsync is off in haop.toml"),
+    ("not-durable", both(spec(parameters={"fsync": "off"}), gone), E, None, "fsync is off in haop.toml"),
     ("commit-not-durable", setting("db1", synchronous_commit="off"), W, "db1", "a crash loses"),
-    ("commit-not-durable", both(spec(durability=Durability.SYNC), setting("db1", synchronous_commit="local")),
-     E, "db1", "wants commits to wait"),
+    (
+        "commit-not-durable",
+        both(spec(durability=Durability.SYNC), setting("db1", synchronous_commit="local")),
+        E,
+        "db1",
+        "wants commits to wait",
+    ),
     ("wal-minimal", setting("db1", wal_level="minimal"), E, "db1", "no standby can follow"),
     ("feedback-off", setting("db2", hot_standby_feedback="off"), I, "db2", "can cancel its queries"),
     ("slot-unlimited", setting("db1", max_slot_wal_keep_size="-1"), W, "db1", "may fill the disk"),
@@ -294,24 +347,44 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("hba-open", server("db1", rules=(rule(3, "all", "all"), rule(4, "replication"))), W, "db1", "any address"),
     ("hba-broken", server("db1", rules=(rule(3, "all"),)), E, "db1", "no line for replication"),
     ("hba-broken", server("db1", rules=(replace(rule(3, "replication"), error="bad mask"),)), E, "db1", "bad mask"),
-    ("role-missing", server("db1", verifiers={k: v for k, v in VERIFIERS.items() if k != "monitor"}), E, None,
-     "no role monitor"),
-    ("password-differs", server("db1", verifiers={**VERIFIERS, "shop": verifier("x")}), E, None,
-     "the password of shop does not match DATABASE_PASSWORD"),
+    (
+        "role-missing",
+        server("db1", verifiers={k: v for k, v in VERIFIERS.items() if k != "monitor"}),
+        E,
+        None,
+        "no role monitor",
+    ),
+    (
+        "password-differs",
+        server("db1", verifiers={**VERIFIERS, "shop": verifier("x")}),
+        E,
+        None,
+        "the password of shop does not match DATABASE_PASSWORD",
+    ),
     ("password-differs", lambda f: replace(f, servers={**f.servers, "db2": LOCKED}), E, "db2", "POSTGRES_PASSWORD"),
     ("password-differs", server("db1", verifiers={**VERIFIERS, "shop": "md500"}), E, None, "not stored as SCRAM"),
     ("database-missing", server("db1", databases={}), E, None, "no database shop"),
     ("database-missing", server("db1", databases={"shop": "me"}), W, None, "belongs to me"),
     ("collation-changed", server("db2", collations=("database shop (1, now 2)",)), E, "db2", "(1, now 2)"),
-    ("slot-unknown", server("db1", slots=(slot("db2"), slot("db9", active=False))), W, "db1",
-     "the inactive slot db9 on db1"),
+    (
+        "slot-unknown",
+        server("db1", slots=(slot("db2"), slot("db9", active=False))),
+        W,
+        "db1",
+        "the inactive slot db9 on db1",
+    ),
     ("slot-unknown", server("db2", slots=(slot("db1", active=False),)), W, "db2", "the inactive slot db1 on db2"),
     ("slot-unknown", server("db1", slots=(slot("db2"), slot("cdc", active=False, physical=False))), W, "db1", "cdc"),
     ("slot-unreserved", server("db1", slots=(slot("db2", status="unreserved"),)), W, None, "the slot db2"),
     ("replay-paused", server("db2", replay="paused"), E, "db2", "replay is paused on db2"),
     ("clone-left-over", server("db2", leftovers=("/data.clone",)), W, "db2", "/data.clone"),
-    ("unmarked-primary", lambda f: replace(f, stale_primaries={"db2": True}), W, "db2",
-     "without a fence; db1 is primary"),
+    (
+        "unmarked-primary",
+        lambda f: replace(f, stale_primaries={"db2": True}),
+        W,
+        "db2",
+        "without a fence; db1 is primary",
+    ),
     ("fenced-restarts", container("db2", running=False, fence="fenced"), E, "db2", "restart policy unless-stopped"),
     ("restart-policy", container("db2", restart="no"), W, "db2", "is no, not unless-stopped"),
     ("health-check", container("db2", health=("CMD-SHELL", "pg_isready")), W, "db2", "CMD-SHELL pg_isready"),
@@ -327,9 +400,14 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("password-inspected", container("db1", leaking=("POSTGRES_PASSWORD",)), E, "db1", "POSTGRES_PASSWORD of db1"),
     ("container-outdated", container("web", outdated=True), I, "web", "older stack/compose.yaml"),
     ("etcd-slow", voter("h1", fsync_seconds=0.08), W, "h1", "waits 80 ms"),
-    ("hosts-far", outlook("db2", trips={"db1:5432": 0.08}), W, "db2", "80 ms; pace \"lan\" allows for 50 ms"),
-    ("host-port-closed", outlook("db2", closed={"etcd-h1:2380": "timed out"}), E, "db2",
-     "cannot connect to port 2380 of etcd-h1: timed out"),
+    ("hosts-far", outlook("db2", trips={"db1:5432": 0.08}), W, "db2", '80 ms; pace "lan" allows for 50 ms'),
+    (
+        "host-port-closed",
+        outlook("db2", closed={"etcd-h1:2380": "timed out"}),
+        E,
+        "db2",
+        "cannot connect to port 2380 of etcd-h1: timed out",
+    ),
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
     ("watchdog-unusable", watchdog("db2", "missing"), W, "db2", "does not have /dev/watchdog"),
@@ -337,19 +415,29 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("watchdog-unusable", watchdog("db2", "other"), W, "db2", "is no watchdog"),
     ("watchdog-unusable", watchdog("db1", "idle"), W, "db1", "the primary db1 has not armed"),
     ("pooler-old", lambda facts: replace(facts, pooler="1.18.0-1"), W, None, "PgBouncer 1.18.0-1 lacks"),
-    ("backup-keep-ambiguous", spec(sidecars={"backup": Archive(repository="/b", ambiguous_keep="6")}), W, None,
-     "6 minutes or 6 months"),
+    (
+        "backup-keep-ambiguous",
+        spec(sidecars={"backup": Archive(repository="/b", ambiguous_keep="6")}),
+        W,
+        None,
+        "6 minutes or 6 months",
+    ),
     ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
     ("certificate-ends", ending("db1", 30), W, None, "of db1 ends on"),
     ("certificate-ends", ending("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
     ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),
     ("patroni-settings", patroni(ttl=20, retry_timeout=10), E, None, "is 25 s"),
     ("patroni-settings", patroni(failsafe_mode=False), W, None, "failsafe_mode is off"),
-    ("patroni-settings", both(spec(durability=Durability.SYNC), patroni(synchronous_mode=False)), E, None,
-     "durability is sync"),
+    (
+        "patroni-settings",
+        both(spec(durability=Durability.SYNC), patroni(synchronous_mode=False)),
+        E,
+        None,
+        "durability is sync",
+    ),
     ("timeline-unknown", server("db2", rules=(rule(1, "all"), rule(2, "replication"))), E, "db2", "local replication"),
     *((check.code, found(check.code), E, "db2", "so it is") for check in CLUSTER),
-]  # fmt: skip
+]
 
 
 def examined(code: str, change: Change = lambda it: it) -> Diagnosis:
@@ -411,11 +499,18 @@ def blind(facts: Facts) -> Facts:
     gap = Gap("nothing answers")
     everywhere: Mapping[str, Gap] = dict.fromkeys(("db1", "db2"), gap)
     return replace(
-        facts, secrets=SECRETS, assessment=gap, servers=everywhere, places=everywhere, stale_primaries={}, orphans=gap,
-        certificates=everywhere, pooler=gap,
+        facts,
+        secrets=SECRETS,
+        assessment=gap,
+        servers=everywhere,
+        places=everywhere,
+        stale_primaries={},
+        orphans=gap,
+        certificates=everywhere,
+        pooler=gap,
         containers=dict.fromkeys(facts.containers, gap),
         project=replace(facts.project, leaks=gap, stack=gap, git=gap, refusal=gap),
-    )  # fmt: skip
+    )
 
 
 def test_what_could_not_be_looked_at_is_never_passed() -> None:
@@ -466,19 +561,27 @@ def test_without_one_primary_the_exit_is_4_as_that_of_status() -> None:
 
 def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() -> None:
     change = both(
-        project(env_mode=0o644, exposed=((".haop/secrets", 0o755),), stack=StackSeen(stale=("node.sh",)),
-                git=GitSeen(unignored=(".haop/rendered.json",))),
-        container("db2", running=False, fence="fenced"), found("slot-missing"),
+        project(
+            env_mode=0o644,
+            exposed=((".haop/secrets", 0o755),),
+            stack=StackSeen(stale=("node.sh",)),
+            git=GitSeen(unignored=(".haop/rendered.json",)),
+        ),
+        container("db2", running=False, fence="fenced"),
+        found("slot-missing"),
         server("db1", slots=(slot("db9", active=False), slot("cdc", active=False, physical=False))),
-    )  # fmt: skip
+    )
     facts = change(well("compose"))
     planned = fixes.plan(Project(Path("/nowhere"), facts.spec), facts)
     assert [(fix.code, fix.title) for fix in planned] == [
-        ("env-readable", "chmod 600 .env"), ("secrets-readable", "chmod 700 .haop/secrets"),
-        ("not-ignored", "add .haop to .gitignore"), ("stack-stale", "haop render"),
-        ("fenced-restarts", "set restart policy of db2 to no"), ("slot-missing", "create slots on db1: db2"),
+        ("env-readable", "chmod 600 .env"),
+        ("secrets-readable", "chmod 700 .haop/secrets"),
+        ("not-ignored", "add .haop to .gitignore"),
+        ("stack-stale", "haop render"),
+        ("fenced-restarts", "set restart policy of db2 to no"),
+        ("slot-missing", "create slots on db1: db2"),
         ("slot-unknown", "drop slot db9 on db1"),
-    ]  # fmt: skip
+    ]
     assert [fix.code for fix in planned if fix.question] == ["slot-unknown"]
     edited = project(stack=StackSeen(stale=("node.sh",), edited=("pg_hba.conf",)))(well("local"))
     assert fixes.plan(Project(Path("/nowhere"), edited.spec), edited) == (), "never over what somebody edited"
@@ -486,9 +589,10 @@ def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() 
 
 def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
     change = both(
-        spec(durability=Durability.SYNC), setting("db1", fsync="off"),
+        spec(durability=Durability.SYNC),
+        setting("db1", fsync="off"),
         lambda f: replace(f, servers={**f.servers, "db2": GONE}),
-    )  # fmt: skip
+    )
     console = Console(width=160)
     with console.capture() as captured:
         console.print(doctor_report.report(judge(change(well("local")))))

@@ -93,8 +93,9 @@ def test_an_outage_that_does_not_end_lasts_until_the_end() -> None:
     assert worst.gap_seconds == pytest.approx(3.004)
     assert measure(ledger).longest_write_gap_seconds == pytest.approx(3.004)
     assert reason(ledger) == (
-        Word.MISSED, "writer 1 could not write for 3.00 s, until the drill ended; the objective is 2 s"
-    )  # fmt: skip
+        Word.MISSED,
+        "writer 1 could not write for 3.00 s, until the drill ended; the objective is 2 s",
+    )
 
 
 def test_one_stuck_client_is_enough_to_miss_the_objective() -> None:
@@ -110,8 +111,9 @@ def test_one_stuck_client_is_enough_to_miss_the_objective() -> None:
 def test_a_reader_that_waits_misses_its_objective_without_an_error() -> None:
     hanging = log((9.0, FAULT, "db2"), (10.8, END, "db2"), client="reader")
     assert reason(history(usual(), readers=[hanging])) == (
-        Word.MISSED, "reader could not read for 0.81 s; the objective is 0.5 s"
-    )  # fmt: skip
+        Word.MISSED,
+        "reader could not read for 0.81 s; the objective is 0.5 s",
+    )
 
 
 def test_a_client_that_waits_is_not_idle() -> None:

@@ -59,6 +59,8 @@ def test_a_promotion_is_a_failover_unless_a_command_asked_for_it_or_the_primary_
         for minute, action in ((4, "switchover"), (5, "drill kill"))
     ]
     assert [(event.at, event.action, event.node) for event in promotions(history, commands)] == [
-        (at(2), "failover", "db2"), (at(3), "promotion", "db2"), (at(4), "promotion", "db1"),
+        (at(2), "failover", "db2"),
+        (at(3), "promotion", "db2"),
+        (at(4), "promotion", "db1"),
         (at(5), "failover", "db3"),
-    ]  # fmt: skip
+    ]

@@ -24,8 +24,9 @@ def test_each_program_that_differs_is_named_with_what_it_was(folder: Path) -> No
     changed = edited(changed, "# bindir = ", 'bindir = "/tmp/bin"  # ')
     told = programs.changes(changed)
     assert [line.partition("; ")[0] for line in told] == [
-        "local.bindir is /tmp/bin", "postgres.parameters.shared_preload_libraries is evil",
-    ]  # fmt: skip
+        "local.bindir is /tmp/bin",
+        "postgres.parameters.shared_preload_libraries is evil",
+    ]
     assert all("it was not set at the last haop up (" in line for line in told)
     programs.remember(changed)
     assert programs.changes(changed) == ()

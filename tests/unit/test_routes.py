@@ -216,8 +216,9 @@ def test_a_change_is_logged_once_and_sent_as_a_signal(caplog: pytest.LogCaptureF
     assert (heard[1]["up"], isinstance(heard[1]["seconds"], float)) == (True, True)
     told = [record for record in caplog.records if record.name == "haop.django"]
     assert [(record.levelname, vars(record)["alias"], vars(record)["up"]) for record in told] == [
-        ("WARNING", "default", False), ("WARNING", "default", True),
-    ]  # fmt: skip
+        ("WARNING", "default", False),
+        ("WARNING", "default", True),
+    ]
     assert "Connection refused" in vars(told[0])["reason"]
 
 

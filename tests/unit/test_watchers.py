@@ -31,9 +31,13 @@ def test_a_watcher_that_leaves_nothing_new_is_told(metrics: Any, monkeypatch: py
 
     def told(**revisions: str) -> list[tuple[str, str]]:
         left = [
-            {"key": metrics.encoded(f"/f/{node}"), "value": metrics.encoded(json.dumps([["disk", {"node": node}, 1]])),
-             "mod_revision": revision} for node, revision in revisions.items()
-        ]  # fmt: skip
+            {
+                "key": metrics.encoded(f"/f/{node}"),
+                "value": metrics.encoded(json.dumps([["disk", {"node": node}, 1]])),
+                "mod_revision": revision,
+            }
+            for node, revision in revisions.items()
+        ]
         return [(name, labels["node"]) for name, labels, _ in gathering.of_watchers(left, up)]
 
     assert told(db1="1", db2="1") == [("disk", "db1"), ("disk", "db2")]

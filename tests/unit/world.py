@@ -261,7 +261,7 @@ class World:
             f"{n.name}: {n.data} timeline {n.timeline}, {n.process} {'hung ' if n.hung else ''}marker '{n.marker}' "
             f"follows '{n.follows}' wal {n.wal.length} streams {self.streams(n)}"
             for n in self.nodes.values()
-        )  # fmt: skip
+        )
         acts = "\n".join(f"{at:.2f} {decision}" for at, decision in self.acts[-25:])
         return f"at {self.now:.2f}\n{nodes}\n{acts}\n{self.guard.view if self.guard else ''}"
 

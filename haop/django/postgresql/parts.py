@@ -11,9 +11,11 @@ from haop.django.config import MISSING
 
 # Connection options that psql gets as environment variables.
 _VARIABLES = {
-    "target_session_attrs": "PGTARGETSESSIONATTRS", "connect_timeout": "PGCONNECT_TIMEOUT",
-    "channel_binding": "PGCHANNELBINDING", "require_auth": "PGREQUIREAUTH",
-}  # fmt: skip
+    "target_session_attrs": "PGTARGETSESSIONATTRS",
+    "connect_timeout": "PGCONNECT_TIMEOUT",
+    "channel_binding": "PGCHANNELBINDING",
+    "require_auth": "PGREQUIREAUTH",
+}
 # A key in the TEST settings of an alias, which Django's test runner passes to its processes.
 UNDER_TEST = "HAOP"
 

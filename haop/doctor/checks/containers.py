@@ -31,9 +31,10 @@ def fenced_restarts(facts: Facts) -> Results:
             yield container
         elif fenced_and_restarted(container):
             yield error(
-                f"{name} is fenced, but Docker may start it (restart policy {container.restart})", node=name,
+                f"{name} is fenced, but Docker may start it (restart policy {container.restart})",
+                node=name,
                 hint=f"haop doctor --fix, or: docker update --restart no {facts.spec.name}-{name}-1",
-            )  # fmt: skip
+            )
 
 
 def fenced_and_restarted(container: ContainerSeen) -> bool:
@@ -58,9 +59,10 @@ def restart_policy(facts: Facts) -> Results:
             yield container
         elif not container.fence and container.restart != "unless-stopped":
             yield warning(
-                f"the restart policy of {name} is {container.restart}, not unless-stopped", node=name,
+                f"the restart policy of {name} is {container.restart}, not unless-stopped",
+                node=name,
                 hint=f"docker update --restart unless-stopped {facts.spec.name}-{name}-1",
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -94,8 +96,9 @@ def stop_hard(facts: Facts) -> Results:
             yield warning(
                 f"{name} is stopped with {container.stop_signal} and killed after {container.stop_seconds} s: too "
                 "early for its shutdown checkpoint",
-                node=name, hint=_RECREATE,
-            )  # fmt: skip
+                node=name,
+                hint=_RECREATE,
+            )
 
 
 @_check("mount-wrong", "the data directory is in a named volume", why=_MOUNT, runtime="compose")
@@ -112,7 +115,7 @@ def mount_wrong(facts: Facts) -> Results:
                 f"{name} has no named volume at {target}, where PostgreSQL {facts.spec.postgres} keeps its data",
                 node=name,
                 hint=_RECREATE,
-            )  # fmt: skip
+            )
 
 
 @_check("anonymous-volume", "every volume has a name", why=_MOUNT, runtime="compose")
@@ -125,9 +128,10 @@ def anonymous_volume(facts: Facts) -> Results:
         for mount in container.mounts:
             if mount.kind == "volume" and _nameless(facts, mount):
                 yield warning(
-                    f"{mount.target} of {name} is an anonymous volume: the next container starts empty", node=name,
+                    f"{mount.target} of {name} is an anonymous volume: the next container starts empty",
+                    node=name,
                     hint=_RECREATE,
-                )  # fmt: skip
+                )
 
 
 def _nameless(facts: Facts, mount: MountSeen) -> bool:
@@ -152,8 +156,9 @@ def bind_on_macos(facts: Facts) -> Results:
                 if mount.kind == "bind" and mount.target.startswith(target):
                     yield warning(
                         f"the data of {name} are in the macOS folder {mount.source}: slow, and fsync is unreliable",
-                        node=name, hint="use a named volume",
-                    )  # fmt: skip
+                        node=name,
+                        hint="use a named volume",
+                    )
 
 
 @_check(
@@ -176,7 +181,7 @@ def port_open(facts: Facts) -> Results:
                     f"{name} is published on {published}: other machines can reach it, past the host's firewall",
                     node=name,
                     hint=_RECREATE,
-                )  # fmt: skip
+                )
 
 
 @_check("password-inspected", "no environment variable holds a password of .env", why=_INSPECT, runtime="compose")
@@ -188,9 +193,10 @@ def password_inspected(facts: Facts) -> Results:
             yield container
         elif container.leaking and name not in allowed:
             yield error(
-                f"docker inspect shows a password of .env in {', '.join(container.leaking)} of {name}", node=name,
+                f"docker inspect shows a password of .env in {', '.join(container.leaking)} of {name}",
+                node=name,
                 hint="pass it as a file instead, change the password in .env, then haop up --yes",
-            )  # fmt: skip
+            )
 
 
 @_check(

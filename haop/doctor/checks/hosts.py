@@ -27,9 +27,10 @@ def etcd_slow(facts: Facts) -> Results:
             yield voter
         elif voter.fsync_seconds > _SLOW_DISK_SECONDS:
             yield warning(
-                f"etcd on {name} waits {1000 * voter.fsync_seconds:.0f} ms for each write to its disk", node=name,
+                f"etcd on {name} waits {1000 * voter.fsync_seconds:.0f} ms for each write to its disk",
+                node=name,
                 hint='give it a faster disk, or set pace = "calm" in [patroni] of haop.toml',
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -99,8 +100,9 @@ def hosts_far(facts: Facts) -> Results:
             yield warning(
                 f'a round trip from {node} to another host takes {1000 * trip:.0f} ms; pace "{pace}" allows for '
                 f"{1000 * limit:.0f} ms",
-                node=node, hint=f"{calmer}use hosts that are closer together",
-            )  # fmt: skip
+                node=node,
+                hint=f"{calmer}use hosts that are closer together",
+            )
 
 
 @_check(
@@ -120,9 +122,10 @@ def host_port_closed(facts: Facts) -> Results:
             service, _, port = place.partition(":")
             if why != _REFUSED or service in listening:
                 yield error(
-                    f"{node} cannot connect to port {port} of {service}: {why}", node=node,
+                    f"{node} cannot connect to port {port} of {service}: {why}",
+                    node=node,
                     hint="open it in the firewall between the hosts; haop doctor prints the rules",
-                )  # fmt: skip
+                )
 
 
 @_check(
@@ -143,9 +146,10 @@ def packages_differ(facts: Facts) -> Results:
             )
             more = f", and {len(names) - _NAMED_PACKAGES} more" if len(names) > _NAMED_PACKAGES else ""
             yield warning(
-                f"the images of {first} and {node} differ: {', '.join(versions)}{more}", node=node,
+                f"the images of {first} and {node} differ: {', '.join(versions)}{more}",
+                node=node,
                 hint="have all build it anew: name another minor release in haop.toml, [compose] image; haop up --yes",
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -191,6 +195,13 @@ def watchdog_unusable(facts: Facts) -> Results:
 
 
 HOSTS: tuple[Check[Facts], ...] = (
-    etcd_slow, etcd_versions, patroni_settings, timeline_unknown, hosts_far, host_port_closed, packages_differ,
-    no_watchdog, watchdog_unusable,
-)  # fmt: skip
+    etcd_slow,
+    etcd_versions,
+    patroni_settings,
+    timeline_unknown,
+    hosts_far,
+    host_port_closed,
+    packages_differ,
+    no_watchdog,
+    watchdog_unusable,
+)

@@ -72,9 +72,10 @@ def memory_short(facts: Facts) -> Results:
         limit = container.memory_bytes if isinstance(container := facts.containers.get(name), ContainerSeen) else 0
         if limit and wanted > limit / 2:
             yield warning(
-                f"shared_buffers is {wanted // _MB} MB of the {limit // _MB} MB memory limit of {name}", node=name,
+                f"shared_buffers is {wanted // _MB} MB of the {limit // _MB} MB memory limit of {name}",
+                node=name,
                 hint="set shared_buffers in haop.toml to a quarter of the limit, or raise compose.memory",
-            )  # fmt: skip
+            )
     total, memory = sum(buffers.values()), facts.machine.memory_bytes
     if total > memory / 2:
         yield warning(
@@ -90,9 +91,10 @@ def clock_skew(facts: Facts) -> Results:
     for name, server in facts.reachable_servers.items():
         if abs(server.skew_seconds) > SKEW_SECONDS + server.skew_within_seconds:
             yield warning(
-                f"the clock of {name} differs from this machine's by {server.skew_seconds:+.1f} s", node=name,
+                f"the clock of {name} differs from this machine's by {server.skew_seconds:+.1f} s",
+                node=name,
                 hint="synchronise both clocks (NTP): timedatectl",
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -108,9 +110,10 @@ def data_mode(facts: Facts) -> Results:
         elif not place.owned or place.mode not in {0o700, 0o750}:
             owner = "" if place.owned else ", and does not belong to the server's user"
             yield error(
-                f"the data directory of {name} has mode {place.mode:o}{owner}", node=name,
+                f"the data directory of {name} has mode {place.mode:o}{owner}",
+                node=name,
                 hint="chmod 700, and chown to the user that runs the server",
-            )  # fmt: skip
+            )
 
 
 def _bytes(server: ServerSeen, setting: str) -> int:

@@ -135,9 +135,10 @@ def collation_changed(facts: Facts) -> Results:
     for node, server in facts.reachable_servers.items():
         for name in server.collations:
             yield error(
-                f"the collation version of {name} has changed on {node}: its indexes may be wrong", node=node,
+                f"the collation version of {name} has changed on {node}: its indexes may be wrong",
+                node=node,
                 hint="on the primary: REINDEX DATABASE, then ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION",
-            )  # fmt: skip
+            )
 
 
 @_check("slot-unknown", "every inactive slot belongs to a standby", why=_SLOT)
@@ -151,8 +152,9 @@ def slot_unknown(facts: Facts) -> Results:
         yield warning(
             f"the inactive slot {slot.name} on {node} belongs to no node in haop.toml; "
             f"it retains {slot.retained_bytes // _MB} MB of WAL",
-            node=node, hint=hint if slot.physical else manual,
-        )  # fmt: skip
+            node=node,
+            hint=hint if slot.physical else manual,
+        )
 
 
 def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
@@ -198,10 +200,11 @@ def replay_paused(facts: Facts) -> Results:
     for node, server in facts.reachable_servers.items():
         if server.replay != "not paused":
             yield error(
-                f"replay is paused on {node}: reads are outdated, promotion is slower", node=node,
+                f"replay is paused on {node}: reads are outdated, promotion is slower",
+                node=node,
                 hint=f'haop psql --superuser {node} -c "SELECT pg_wal_replay_resume()"; if it pauses again, '
                 "a setting is lower than on the primary",
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -232,9 +235,10 @@ def unmarked_primary(facts: Facts) -> Results:
             yield has_primary_data
         elif has_primary_data:
             yield warning(
-                f"{node} is a stopped former primary without a fence; {facts.primary.name} is primary", node=node,
+                f"{node} is a stopped former primary without a fence; {facts.primary.name} is primary",
+                node=node,
                 hint="make it a standby: haop up; if it started while no other node answers, it would be primary again",
-            )  # fmt: skip
+            )
 
 
 def _primary(facts: Facts) -> ServerSeen | None:

@@ -46,9 +46,10 @@ def commit_off(facts: Facts) -> Results:
                 "haop.toml wants commits to wait for another server" if sync else "a crash loses acknowledged writes"
             )
             yield report(
-                f"synchronous_commit is {value} on {node}: {danger}", node=node,
+                f"synchronous_commit is {value} on {node}: {danger}",
+                node=node,
                 hint=_hint(facts, node, "synchronous_commit"),
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -62,9 +63,10 @@ def wal_level(facts: Facts) -> Results:
     for node, server in facts.reachable_servers.items():
         if server.settings["wal_level"] == "minimal":
             yield error(
-                f"wal_level is minimal on {node}: no standby can follow it", node=node,
+                f"wal_level is minimal on {node}: no standby can follow it",
+                node=node,
                 hint=f"on {node}: {_reset('wal_level')}; then haop restart {node}",
-            )  # fmt: skip
+            )
 
 
 @_check(
@@ -79,8 +81,9 @@ def feedback_off(facts: Facts) -> Results:
         if server.settings["hot_standby_feedback"] == "off":
             yield info(
                 f"hot_standby_feedback is off on {node}: vacuum on the primary can cancel its queries as a standby",
-                node=node, hint=_hint(facts, node, "hot_standby_feedback"),
-            )  # fmt: skip
+                node=node,
+                hint=_hint(facts, node, "hot_standby_feedback"),
+            )
 
 
 @_check(
@@ -94,9 +97,10 @@ def slot_unlimited(facts: Facts) -> Results:
     for node, server in facts.reachable_servers.items():
         if server.settings["max_slot_wal_keep_size"] == "-1":
             yield warning(
-                f"max_slot_wal_keep_size is -1 on {node}: an inactive slot may fill the disk", node=node,
+                f"max_slot_wal_keep_size is -1 on {node}: an inactive slot may fill the disk",
+                node=node,
                 hint=_hint(facts, node, "max_slot_wal_keep_size"),
-            )  # fmt: skip
+            )
 
 
 @_check("settings-lower", "no standby has lower limits than the primary", why=_LIMITS)
@@ -111,9 +115,10 @@ def settings_lower(facts: Facts) -> Results:
             if server.in_recovery and int(server.settings[name]) < int(primary.settings[name]):
                 yield error(
                     f"{name} is {server.settings[name]} on {node}, {primary.settings[name]} on the primary: replay "
-                    "pauses, and the standby may not start again", node=node,
+                    "pauses, and the standby may not start again",
+                    node=node,
                     hint=f"{_hint(facts, node, name)} --yes",
-                )  # fmt: skip
+                )
 
 
 @_check("settings-overridden", "no setting of haop.toml is overridden", why=_DRIFT)
@@ -124,9 +129,10 @@ def overridden(facts: Facts) -> Results:
         if server.overridden:
             names = ", ".join(server.overridden)
             yield warning(
-                f"ALTER SYSTEM has set {names} on {node}, which overrides haop.toml", node=node,
+                f"ALTER SYSTEM has set {names} on {node}, which overrides haop.toml",
+                node=node,
                 hint=f"set it under [postgres.parameters]; on {node}: {_reset(server.overridden[0])}; then haop up",
-            )  # fmt: skip
+            )
 
 
 @_check("restart-needed", "no setting needs a restart", why=_DRIFT)
@@ -136,9 +142,10 @@ def pending(facts: Facts) -> Results:
     for node, server in facts.reachable_servers.items():
         if server.pending:
             yield info(
-                f"{node} needs a restart for: {', '.join(map(str, server.pending))}", node=node,
+                f"{node} needs a restart for: {', '.join(map(str, server.pending))}",
+                node=node,
                 hint="restart one node after the other: haop up --yes",
-            )  # fmt: skip
+            )
 
 
 @_check("password-encryption", "new passwords are stored as SCRAM", why=_MODE)
@@ -149,8 +156,9 @@ def password_encryption(facts: Facts) -> Results:
         if (value := server.settings["password_encryption"]) != "scram-sha-256":
             yield warning(
                 f"password_encryption is {value} on {node}: new passwords are easily cracked",
-                node=node, hint=_hint(facts, node, "password_encryption"),
-            )  # fmt: skip
+                node=node,
+                hint=_hint(facts, node, "password_encryption"),
+            )
 
 
 @_check(
@@ -166,9 +174,10 @@ def listens_beyond(facts: Facts) -> Results:
         value = server.settings["listen_addresses"]
         if any(not is_loopback(word.strip()) for word in value.split(",")):
             yield warning(
-                f"{node} listens on {value}: other machines can reach it", node=node,
+                f"{node} listens on {value}: other machines can reach it",
+                node=node,
                 hint=f"restart it on loopback: haop restart {node}",
-            )  # fmt: skip
+            )
 
 
 def is_loopback(address: str) -> bool:

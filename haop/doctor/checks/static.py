@@ -233,9 +233,10 @@ def log_long(facts: Facts) -> Results:
     for name, count in facts.project.log_bytes.items():
         if count > 2 * limit + _BETWEEN_CHECKS:
             yield warning(
-                f"the log of {name} is {count // 2**20} MB: it is not rotated at {limit // 2**20} MB", node=name,
+                f"the log of {name} is {count // 2**20} MB: it is not rotated at {limit // 2**20} MB",
+                node=name,
                 hint=f"restart the node and its log rotation: haop restart {name}",
-            )  # fmt: skip
+            )
 
 
 def unsafe_parameters(spec: ClusterSpec) -> Iterator[Symptom]:

@@ -65,9 +65,12 @@ class PatroniNodes(Nodes):
     def shared_lock(self, command: str) -> SharedLock:
         """The lock in etcd, for one command."""
         record = {
-            "command": command, "actor": actor(), "machine": platform.node(), "since": SYSTEM_CLOCK.now().isoformat(),
+            "command": command,
+            "actor": actor(),
+            "machine": platform.node(),
+            "since": SYSTEM_CLOCK.now().isoformat(),
             "place": self._place(),
-        }  # fmt: skip
+        }
         return SharedLock(self.voters(), self.project.tls, self.key("command"), record)
 
     def _place(self) -> str:
@@ -180,6 +183,9 @@ class PatroniNodes(Nodes):
             return None
 
         return wait_until(
-            streaming, deadline=deadline, pause=0.1, waiting_for=f"{', '.join(sorted(nodes))} to stream",
+            streaming,
+            deadline=deadline,
+            pause=0.1,
+            waiting_for=f"{', '.join(sorted(nodes))} to stream",
             hint="haop status, then haop logs --level warning",
-        )  # fmt: skip
+        )

@@ -77,8 +77,13 @@ class Converging:
         nodes = self._nodes
         started = etcd_start.start(nodes, self._services, self._progress)
         if nodes.lock:
-            wait_until(nodes.lock.acquire, deadline=_REFUSED_SECONDS, pause=0.2, waiting_for="the lock in etcd",
-                       hint="haop status, then haop logs")  # fmt: skip
+            wait_until(
+                nodes.lock.acquire,
+                deadline=_REFUSED_SECONDS,
+                pause=0.2,
+                waiting_for="the lock in etcd",
+                hint="haop status, then haop logs",
+            )
         started += membership.converge(nodes, self._services, self._progress)
         for stray in nodes.hosts.strays.find():
             if not stray.has_data:

@@ -93,9 +93,14 @@ class PatroniEngine(PatroniNodes):
         return restarting.pending(self, outdated)
 
     def restart(
-        self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (), note: Note = ignored,
-    ) -> None:  # fmt: skip
+        self,
+        progress: Progress,
+        nodes: frozenset[str] | None = None,
+        *,
+        rolling: bool = False,
+        outdated: Collection[str] = (),
+        note: Note = ignored,
+    ) -> None:
         """The standbys first; the primary in place, or as a standby after a switchover."""
         restarting.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
 

@@ -164,8 +164,12 @@ class Rebuild:
         before = self._started_at()
         with progress.step(f"Patroni deletes the data of {self._node} and clones the primary"):
             self._nodes.request(self._node, "/reinitialize", {"force": True})
-            wait_until(lambda: self._started_at() != before, deadline=REJOIN_SECONDS, pause=0.05,
-                       waiting_for=f"{self._node} to stop")  # fmt: skip
+            wait_until(
+                lambda: self._started_at() != before,
+                deadline=REJOIN_SECONDS,
+                pause=0.05,
+                waiting_for=f"{self._node} to stop",
+            )
             self._nodes.await_streaming(frozenset({self._node}), REJOIN_SECONDS, hurry=True)
             note("is streaming", self._node)
         return ""
@@ -201,5 +205,10 @@ def await_primary(nodes: PatroniNodes, name: str) -> None:
         primary = nodes.observe().primary
         return primary is not None and primary.name == name
 
-    wait_until(promoted, deadline=_MOVE_SECONDS, pause=0.05, waiting_for=f"{name} to be the primary",
-               hint=f"Patroni's reasons: haop logs --node {name}")  # fmt: skip
+    wait_until(
+        promoted,
+        deadline=_MOVE_SECONDS,
+        pause=0.05,
+        waiting_for=f"{name} to be the primary",
+        hint=f"Patroni's reasons: haop logs --node {name}",
+    )

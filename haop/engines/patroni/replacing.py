@@ -55,8 +55,13 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
         return not idle and len(running) == len(observed.nodes)
 
     with progress.step("clone the old cluster, and follow it"):
-        wait_until(follow_all, deadline=_CLONE_SECONDS, pause=0.5, waiting_for="every node to replicate",
-                   hint=f"haop -C {root} logs")  # fmt: skip
+        wait_until(
+            follow_all,
+            deadline=_CLONE_SECONDS,
+            pause=0.5,
+            waiting_for="every node to replicate",
+            hint=f"haop -C {root} logs",
+        )
 
 
 def _start(nodes: PatroniNodes, progress: Progress) -> None:
@@ -90,8 +95,12 @@ def await_last(nodes: PatroniNodes, last: Lsn) -> None:
         raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
     for node in standbys:
         with connected(node.endpoint, nodes.accounts.admin) as link:
-            wait_until(lambda: replication.received(link, last), deadline=_LAST_BYTES_SECONDS, pause=0.01,
-                       waiting_for=f"{node.name} to receive the end of the WAL at {last}")  # fmt: skip
+            wait_until(
+                lambda: replication.received(link, last),
+                deadline=_LAST_BYTES_SECONDS,
+                pause=0.01,
+                waiting_for=f"{node.name} to receive the end of the WAL at {last}",
+            )
 
 
 def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
@@ -99,15 +108,25 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
     if nodes.observe().primary:
         return
     _start(nodes, progress)
-    leader = wait_until(lambda: _leader(nodes), deadline=_TAKE_OVER_SECONDS, pause=0.1,
-                        waiting_for="Patroni to choose who is promoted", hint="haop logs")  # fmt: skip
+    leader = wait_until(
+        lambda: _leader(nodes),
+        deadline=_TAKE_OVER_SECONDS,
+        pause=0.1,
+        waiting_for="Patroni to choose who is promoted",
+        hint="haop logs",
+    )
     if nodes.observe().primary:
         return  # an earlier call has asked for it
     await_last(nodes, last)
     with progress.step(f"Patroni promotes {leader}"):
         nodes.request(leader, "/config", {"standby_cluster": None}, method="PATCH")
-        wait_until(lambda: nodes.observe().primary, deadline=_TAKE_OVER_SECONDS, pause=0.02,
-                   waiting_for=f"{leader} to be promoted", hint=f"haop logs --node {leader}")  # fmt: skip
+        wait_until(
+            lambda: nodes.observe().primary,
+            deadline=_TAKE_OVER_SECONDS,
+            pause=0.02,
+            waiting_for=f"{leader} to be promoted",
+            hint=f"haop logs --node {leader}",
+        )
 
 
 def _leader(nodes: PatroniNodes) -> str | None:

@@ -24,9 +24,14 @@ def pending(nodes: PatroniNodes, outdated: Collection[str] = ()) -> Restarts:
 
 
 def restart(
-    nodes: PatroniNodes, progress: Progress, only: frozenset[str] | None, *, rolling: bool, outdated: Collection[str],
+    nodes: PatroniNodes,
+    progress: Progress,
+    only: frozenset[str] | None,
+    *,
+    rolling: bool,
+    outdated: Collection[str],
     note: Note,
-) -> None:  # fmt: skip
+) -> None:
     """Restart the standbys, then the primary: in place, or after a switchover.
 
     Raises:
@@ -47,9 +52,14 @@ def restart(
 
 
 def _each(
-    nodes: PatroniNodes, progress: Progress, names: Iterable[str], switch: Callable[[], object] | None,
-    outdated: Collection[str], *, note: Note,
-) -> None:  # fmt: skip
+    nodes: PatroniNodes,
+    progress: Progress,
+    names: Iterable[str],
+    switch: Callable[[], object] | None,
+    outdated: Collection[str],
+    *,
+    note: Note,
+) -> None:
     """Restart them one after the other; the primary after a switchover, or in place."""
     primary = primary_of(nodes)
     for name in names:

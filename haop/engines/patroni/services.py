@@ -64,11 +64,14 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
     port, name = spec.places.etcd_port, f"{VOTER}{host.name}"
     files = {"etcd.yaml": json.dumps(_etcd(spec, host), indent=1), **_certificate(tls, name, host.address)}
     return Service(
-        name=name, image=f"{_ETCD}:v{spec.places.etcd_version}",
+        name=name,
+        image=f"{_ETCD}:v{spec.places.etcd_version}",
         command=("/usr/local/bin/etcd", "--config-file", str(_FILES / "etcd.yaml")),
-        secrets={PurePosixPath(path): text for path, text in files.items()}, port=port, listens_on=port,
+        secrets={PurePosixPath(path): text for path, text in files.items()},
+        port=port,
+        listens_on=port,
         volume=Volume(target="/data"),
-    )  # fmt: skip
+    )
 
 
 def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
@@ -76,9 +79,11 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     assert spec.places
     port = spec.places.etcd_port
     certified = {
-        "cert-file": str(_FILES / "node.crt"), "key-file": str(_FILES / "node.key"), "client-cert-auth": True,
+        "cert-file": str(_FILES / "node.crt"),
+        "key-file": str(_FILES / "node.key"),
+        "client-cert-auth": True,
         "trusted-ca-file": str(_FILES / "ca.crt"),
-    }  # fmt: skip
+    }
     members = (f"{name}=https://{spec.places.host(name).address}:{port + 1}" for name in spec.places.voters)
     return {
         "name": host.name,
@@ -117,12 +122,19 @@ def _node(
     # With other scripts a container is outdated, as one with another mount would be.
     scripts = {"HAOP_INIT_SCRIPTS": spec.compose.init_scripts} if spec.compose.init_scripts else {}
     return Service(
-        name=node.name, kind=Kind.NODE, **_image(spec),
-        secrets={PurePosixPath(path): text for path, text in files.items()}, port=node.port, listens_on=node.port,
-        volume=Volume(target=layout(spec.postgres).mount), user=_POSTGRES, stop_signal="SIGTERM", stop_grace="2m",
+        name=node.name,
+        kind=Kind.NODE,
+        **_image(spec),
+        secrets={PurePosixPath(path): text for path, text in files.items()},
+        port=node.port,
+        listens_on=node.port,
+        volume=Volume(target=layout(spec.postgres).mount),
+        user=_POSTGRES,
+        stop_signal="SIGTERM",
+        stop_grace="2m",
         environment={"PGDATA": layout(spec.postgres).data, **scripts},
         devices={spec.places.watchdog: WATCHDOG} if spec.places.watchdog else {},
-    )  # fmt: skip
+    )
 
 
 def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
@@ -133,9 +145,12 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
         "MONITOR": (secrets.monitor_user, secrets.monitor_password),
     }
     values = {
-        "files": _FILES, "programs": _programs(spec), "failure": FAILURE, "kept": _KEPT,
+        "files": _FILES,
+        "programs": _programs(spec),
+        "failure": FAILURE,
+        "kept": _KEPT,
         "users": {purpose: shlex.quote(user) for purpose, (user, _) in accounts.items()},
-    }  # fmt: skip
+    }
     return {
         **rendering.new_cluster(spec, dynamic(spec)["postgresql"]["parameters"], values),
         "owner_password": secrets.database_password,
@@ -171,10 +186,15 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
     }
     files = {"watch.json": json.dumps(settings, indent=1), **_certificate(tls, name, host.address)}
     return Service(
-        name=name, **_image(spec), user="0", entrypoint=("/opt/patroni/bin/python", "/opt/haop/watch.py"),
-        secrets={PurePosixPath(path): text for path, text in files.items()}, port=0, listens_on=0,
+        name=name,
+        **_image(spec),
+        user="0",
+        entrypoint=("/opt/patroni/bin/python", "/opt/haop/watch.py"),
+        secrets={PurePosixPath(path): text for path, text in files.items()},
+        port=0,
+        listens_on=0,
         folders={host.socket: SOCKET},
-    )  # fmt: skip
+    )
 
 
 def _metrics(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
@@ -212,25 +232,33 @@ def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
     name = f"{PROXY}{host.name}"
     own = _certificate(tls, name, host.address)
     servers = [
-        {"name": node.name, "address": spec.places.host(spec.host_of(node.name)).address, "port": node.port,
-         "rest": rest.port_of(node)} for node in spec.nodes
-    ]  # fmt: skip
+        {
+            "name": node.name,
+            "address": spec.places.host(spec.host_of(node.name)).address,
+            "port": node.port,
+            "rest": rest.port_of(node),
+        }
+        for node in spec.nodes
+    ]
     values = {"endpoint": spec.endpoint, "servers": servers, "files": str(_FILES), "wait_seconds": WAIT_SECONDS}
     files = rendering.haproxy(values)
     settings = "".join(files.values())
     files |= {"ca.crt": own["ca.crt"], "proxy.pem": own["node.crt"] + own["node.key"]}
     return Service(
-        name=name, image=PROXY_IMAGE, user=_HAPROXY, port=0, listens_on=0, stop_signal="SIGTERM",
+        name=name,
+        image=PROXY_IMAGE,
+        user=_HAPROXY,
+        port=0,
+        listens_on=0,
+        stop_signal="SIGTERM",
         command=("haproxy", "-W", "-db", "-f", str(_FILES / "haproxy.cfg")),
         secrets={PurePosixPath(path): text for path, text in files.items()},
         # A container that is to have other settings counts as outdated: `up` asks before it cuts sessions.
         environment={"HAOP_SETTINGS": hashlib.sha256(settings.encode()).hexdigest()[:12]},
-    )  # fmt: skip
+    )
 
 
-def _patroni(
-    spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str
-) -> dict[str, Any]:  # fmt: skip
+def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
     """Its configuration file (Patroni's documentation, "YAML Configuration Settings"); JSON is YAML, too."""
     assert spec.places
     own = {"certfile": str(_FILES / "node.crt"), "keyfile": str(_FILES / "node.key")}
@@ -246,24 +274,27 @@ def _patroni(
         "restapi": {
             "listen": f"{place.bound}:{rest.port_of(node)}",
             "connect_address": f"{place.address}:{rest.port_of(node)}",
-            "cafile": str(_FILES / "ca.crt"), "verify_client": "required", **own,
+            "cafile": str(_FILES / "ca.crt"),
+            "verify_client": "required",
+            **own,
         },
         "ctl": {"cacert": str(_FILES / "ca.crt"), **own},
         "etcd3": {
             "hosts": [f"{spec.places.host(name).address}:{spec.places.etcd_port}" for name in spec.places.voters],
-            "protocol": "https", "cacert": str(_FILES / "ca.crt"), "cert": own["certfile"], "key": own["keyfile"],
+            "protocol": "https",
+            "cacert": str(_FILES / "ca.crt"),
+            "cert": own["certfile"],
+            "key": own["keyfile"],
         },
         "bootstrap": {
             "dcs": dynamic(spec),
             "initdb": ["data-checksums", {"encoding": "UTF8"}, *({name: value} for name, value in locale)],
         },
         "postgresql": _server(spec, node, place, secrets, access),
-    }  # fmt: skip
+    }
 
 
-def _server(
-    spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str
-) -> dict[str, Any]:  # fmt: skip
+def _server(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
     """How Patroni runs the server, and who may connect."""
     proof = {"sslmode": "verify-full", "sslrootcert": str(_FILES / "ca.crt")}
     accounts = {
@@ -286,15 +317,18 @@ def _server(
             name: {"username": user, "password": password, **proof} for name, (user, password) in accounts.items()
         },
         "parameters": {
-            "unix_socket_directories": "/var/run/postgresql", "ssl": "on", "ssl_ca_file": str(_FILES / "ca.crt"),
-            "ssl_cert_file": str(_FILES / "node.crt"), "ssl_key_file": str(_FILES / "node.key"),
+            "unix_socket_directories": "/var/run/postgresql",
+            "ssl": "on",
+            "ssl_ca_file": str(_FILES / "ca.crt"),
+            "ssl_cert_file": str(_FILES / "node.crt"),
+            "ssl_key_file": str(_FILES / "node.key"),
         },
         "pg_hba": [
             "local all all scram-sha-256",
             "local replication all scram-sha-256",  # without it no standby knows its timeline
             *(line for line in access.splitlines() if line and not line.startswith("#")),
         ],
-    }  # fmt: skip
+    }
 
 
 def _names_of_endpoint(spec: ClusterSpec) -> list[str]:

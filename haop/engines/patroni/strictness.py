@@ -28,16 +28,26 @@ def _tighten(nodes: PatroniNodes, primary: str) -> None:
         nodes.look_now(primary)
         return False
 
-    wait_until(waits, deadline=_LOOPS_SECONDS, pause=0.5, waiting_for=f"{primary} to require a standby",
-               hint=f"haop logs --node {primary}")  # fmt: skip
+    wait_until(
+        waits,
+        deadline=_LOOPS_SECONDS,
+        pause=0.5,
+        waiting_for=f"{primary} to require a standby",
+        hint=f"haop logs --node {primary}",
+    )
 
 
 def _relax(nodes: PatroniNodes, primary: str) -> None:
     """Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby."""
     nodes.request(primary, "/config", {"synchronous_mode": True}, method="PATCH")
     try:
-        wait_until(lambda: not _waits_for_any(nodes), deadline=_LOOPS_SECONDS, pause=0.1,
-                   waiting_for=f"{primary} to go on alone", hint=f"haop logs --node {primary}")  # fmt: skip
+        wait_until(
+            lambda: not _waits_for_any(nodes),
+            deadline=_LOOPS_SECONDS,
+            pause=0.1,
+            waiting_for=f"{primary} to go on alone",
+            hint=f"haop logs --node {primary}",
+        )
     finally:
         nodes.request(primary, "/config", {"synchronous_mode": "quorum"}, method="PATCH")
 

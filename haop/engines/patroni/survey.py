@@ -85,7 +85,13 @@ def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
     assert found, "it was created"
     path = f"PATH=/usr/lib/postgresql/{nodes.spec.postgres}/bin:$PATH"
     pieces = run_apart(
-        containers, found["Config"]["Image"], ("sh", "-euc", f"{path}; {script}"), lambda _: None,
-        environment={"PGDATA": layout(nodes.spec.postgres).data}, folders={}, beside=node, capabilities=(),
-    )  # fmt: skip
+        containers,
+        found["Config"]["Image"],
+        ("sh", "-euc", f"{path}; {script}"),
+        lambda _: None,
+        environment={"PGDATA": layout(nodes.spec.postgres).data},
+        folders={},
+        beside=node,
+        capabilities=(),
+    )
     return b"".join(pieces).decode(errors="replace")

@@ -18,9 +18,11 @@ from haop.patroni.rest import SECONDS
 _SILENT_SECONDS = 0.5
 _REOPEN_SECONDS = 1.0
 _FULL = Finding(
-    code="etcd-full", severity=Severity.ERROR,
-    message="etcd refuses writes (alarm NOSPACE): no automatic failover", hint="haop doctor --fix",
-)  # fmt: skip
+    code="etcd-full",
+    severity=Severity.ERROR,
+    message="etcd refuses writes (alarm NOSPACE): no automatic failover",
+    hint="haop doctor --fix",
+)
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
@@ -60,9 +62,11 @@ def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding
     with suppress(ConnectionFailed):  # they answered a moment ago: the next observation reports it
         if (etcd.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
             yield Finding(
-                code="guard-paused", severity=Severity.WARNING, message="Patroni is paused: no automatic failover",
+                code="guard-paused",
+                severity=Severity.WARNING,
+                message="Patroni is paused: no automatic failover",
                 hint="haop guard resume",
-            )  # fmt: skip
+            )
 
 
 def _etcd(silent: list[str], count: int) -> Finding:
@@ -74,10 +78,11 @@ def _etcd(silent: list[str], count: int) -> Finding:
         else "without a majority there is no automatic failover"
     )
     return Finding(
-        code="etcd-silent", severity=Severity.WARNING if has_majority else Severity.ERROR,
+        code="etcd-silent",
+        severity=Severity.WARNING if has_majority else Severity.ERROR,
         message=f"etcd does not answer on {', '.join(silent)}: {effect}",
         hint="start it: haop up; or check these hosts",
-    )  # fmt: skip
+    )
 
 
 def _cluster(nodes: PatroniNodes, name: str) -> Any:
@@ -97,28 +102,35 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
         lacks_candidate = nodes.lacks_candidate(status)
     except ConnectionFailed as error:
         yield Finding(
-            code="patroni-silent", severity=Severity.ERROR, node=primary,
+            code="patroni-silent",
+            severity=Severity.ERROR,
+            node=primary,
             message=f"Patroni of the primary {primary} does not answer: {error.message}",
             hint=f"haop restart {primary}",
-        )  # fmt: skip
+        )
         return
     if lacks_candidate:
         yield Finding(
-            code="no-candidate", severity=Severity.WARNING,
+            code="no-candidate",
+            severity=Severity.WARNING,
             message="Patroni would promote no standby: it has recorded none as synchronous yet",
             hint="wait some seconds; if it stays: haop logs",
-        )  # fmt: skip
+        )
     for member in cluster["members"]:
         if member["name"] != primary and member.get("tags", {}).get("nofailover"):
             yield Finding(
-                code="standby-nofailover", severity=Severity.WARNING, node=member["name"],
+                code="standby-nofailover",
+                severity=Severity.WARNING,
+                node=member["name"],
                 message=f"Patroni would not promote {member['name']}: an interrupted haop down left the tag nofailover",
                 hint="haop up",
-            )  # fmt: skip
+            )
     leaders = [each["name"] for each in cluster["members"] if each["role"] in {"leader", "standby_leader"}]
     if leaders != [primary]:
         yield Finding(
-            code="leader-differs", severity=Severity.WARNING, node=primary,
+            code="leader-differs",
+            severity=Severity.WARNING,
+            node=primary,
             message=f"{primary} accepts writes, but the leader in etcd is {' and '.join(leaders) or 'nobody'}",
             hint="wait a moment: Patroni settles it; then haop status, haop logs",
-        )  # fmt: skip
+        )

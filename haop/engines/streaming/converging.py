@@ -92,8 +92,12 @@ class _Converging:
         how = "start" if self.runtime.state(name).state is State.STOPPED else "initialise and start"
         with self.progress.step(f"{how} {name}"):
             self.runtime.start(self.services[name])
-            wait_until(lambda: self._accepts_writes(name), deadline=_START_SECONDS,
-                       waiting_for=f"{name} to accept writes", hint=f"haop logs --node {name}")  # fmt: skip
+            wait_until(
+                lambda: self._accepts_writes(name),
+                deadline=_START_SECONDS,
+                waiting_for=f"{name} to accept writes",
+                hint=f"haop logs --node {name}",
+            )
 
     def rejoin(self, name: str) -> None:
         with self.progress.step(f"rejoin {name}"):
@@ -172,9 +176,11 @@ class _Converging:
         """Wait until each answers, or has ended. No deadline: the time depends on the size of the database."""
         with guard_hold.release(self.members.project, "up"):
             wait_until(
-                lambda: verifying.have_started(self.members, names), deadline=math.inf, pause=0.05,
+                lambda: verifying.have_started(self.members, names),
+                deadline=math.inf,
+                pause=0.05,
                 waiting_for=f"{', '.join(names)} to be cloned",
-            )  # fmt: skip
+            )
 
     def verify(self) -> None:
         standbys = self.nodes - {primary_setup.primary_of(self.members), *self.left}
@@ -211,10 +217,12 @@ class _Converging:
         if not self._is_primary_known():
             with self.progress.step("wait for the primary to start"):
                 wait_until(
-                    self._is_primary_known, deadline=_START_SECONDS, pause=0.05,
+                    self._is_primary_known,
+                    deadline=_START_SECONDS,
+                    pause=0.05,
                     waiting_for="the primary to accept writes",
                     hint="haop status, then haop logs",
-                )  # fmt: skip
+                )
         observed = self.members.observe()
         primaries = observed.primaries
         if len(primaries) != 1:

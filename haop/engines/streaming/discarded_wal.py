@@ -70,8 +70,10 @@ def _exclusive(members: Members) -> Iterator[None]:
     with ExitStack() as opened:
         wait_until(
             lambda: opened.enter_context(kernel_lock.locked(members.project.root, lock, {})),
-            deadline=_WAIT_SECONDS, pause=0.05, waiting_for="another command to collect WAL",
-        )  # fmt: skip
+            deadline=_WAIT_SECONDS,
+            pause=0.05,
+            waiting_for="another command to collect WAL",
+        )
         yield
 
 

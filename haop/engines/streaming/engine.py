@@ -65,9 +65,14 @@ class StreamingEngine(Members):
         return restarting.pending(self, outdated)
 
     def restart(
-        self, progress: Progress, nodes: frozenset[str] | None = None, *, rolling: bool = False,
-        outdated: Collection[str] = (), note: Note = ignored,
-    ) -> None:  # fmt: skip
+        self,
+        progress: Progress,
+        nodes: frozenset[str] | None = None,
+        *,
+        rolling: bool = False,
+        outdated: Collection[str] = (),
+        note: Note = ignored,
+    ) -> None:
         """In an order in which no standby ever has a lower setting than its primary."""
         waiting = self.pending(outdated)
         if rolling:

@@ -265,9 +265,10 @@ def _fenced_former_primaries(members: Members, status: ClusterStatus) -> list[st
 def _unfenced(status: ClusterStatus) -> list[str]:
     """Nodes that do not answer, but may be running."""
     return [
-        node.name for node in status.nodes
+        node.name
+        for node in status.nodes
         if isinstance(node, Unreachable) and not node.service.fenced and node.service.state is not State.ABSENT
-    ]  # fmt: skip
+    ]
 
 
 def _fenced_primaries(members: Members, status: ClusterStatus) -> list[str]:

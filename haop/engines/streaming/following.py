@@ -63,9 +63,12 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
 
     with members.sessions.kept():
         return wait_until(
-            streaming, deadline=deadline, pause=0.05,
-            waiting_for=f"{', '.join(sorted(names))} to stream", hint="haop status, then haop logs --level warning",
-        )  # fmt: skip
+            streaming,
+            deadline=deadline,
+            pause=0.05,
+            waiting_for=f"{', '.join(sorted(names))} to stream",
+            hint="haop status, then haop logs --level warning",
+        )
 
 
 def _primary_is_starting(members: Members, status: ClusterStatus) -> bool:

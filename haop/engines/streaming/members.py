@@ -58,11 +58,15 @@ class Members(Nodes):
             certificates.authority(self._tls, self.spec.name)
         return {
             node.name: service(
-                self.spec, node, self.secrets, self.places(), self._tls if self.runtime.tls else None,
+                self.spec,
+                node,
+                self.secrets,
+                self.places(),
+                self._tls if self.runtime.tls else None,
                 unattended=isinstance(self.runtime, Unattended),
             )
             for node in self.spec.nodes
-        }  # fmt: skip
+        }
 
     def _require_authority(self) -> None:
         """Refuse to create a new authority while servers run with certificates of another: clients would fail."""
@@ -183,9 +187,12 @@ class Members(Nodes):
 
         replication.promote(connection)
         wait_until(
-            ended, deadline=_PROMOTION_SECONDS, pause=0.004,
-            waiting_for=f"{name} to end recovery", hint=f"haop logs --node {name}",
-        )  # fmt: skip
+            ended,
+            deadline=_PROMOTION_SECONDS,
+            pause=0.004,
+            waiting_for=f"{name} to end recovery",
+            hint=f"haop logs --node {name}",
+        )
 
     def repoint(self, standby: str, primary: str) -> None:
         """Make a running standby follow another primary, with its slot there."""

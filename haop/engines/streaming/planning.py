@@ -20,9 +20,7 @@ class Plan:
     def __str__(self) -> str:
         """What was done, for the audit trail."""
         started = (*([self.primary] if self.primary else []), *self.standbys)
-        parts = {
-            "unpaused": self.resume, "started": started, "rejoined": self.rejoin, "need a rebuild:": self.left
-        }  # fmt: skip
+        parts = {"unpaused": self.resume, "started": started, "rejoined": self.rejoin, "need a rebuild:": self.left}
         return (
             "; ".join(f"{verb} {', '.join(names)}" for verb, names in parts.items() if names)
             or "all nodes were running"

@@ -82,9 +82,12 @@ class Rebuild:
             with guard_hold.release(self._members.project, "rebuild"):  # the clone may take hours
                 self._await_clone(primary, say)
                 wait_until(
-                    self._answers, deadline=_ANSWER_SECONDS, pause=0.05, waiting_for=f"{self._node} to answer",
+                    self._answers,
+                    deadline=_ANSWER_SECONDS,
+                    pause=0.05,
+                    waiting_for=f"{self._node} to answer",
                     hint=f"haop logs --node {self._node}",
-                )  # fmt: skip
+                )
         note("cloned", self._node)
         self._runtime.start(self._members.services()[self._node])  # from now on Docker may restart it
         await_streaming(self._members, frozenset({self._node}), _FOLLOW_SECONDS)

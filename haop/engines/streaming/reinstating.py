@@ -24,9 +24,12 @@ def reinstate(members: Members, name: str) -> None:
         members.data.reinstate(name)
     runtime.start(members.services()[name])
     wait_until(
-        lambda: accepts_writes(members.observe().node(name)), deadline=_START_SECONDS, pause=0.05,
-        waiting_for=f"{name} to accept writes again", hint=f"haop logs --node {name}",
-    )  # fmt: skip
+        lambda: accepts_writes(members.observe().node(name)),
+        deadline=_START_SECONDS,
+        pause=0.05,
+        waiting_for=f"{name} to accept writes again",
+        hint=f"haop logs --node {name}",
+    )
     members.promotions.settle(name)
 
 

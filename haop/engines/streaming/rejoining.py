@@ -59,9 +59,12 @@ def _restart(members: Members, status: ClusterStatus, node: str) -> None:
     if members.data.rejoining(node) or members.runtime.state(node).state is not State.RUNNING:
         return
     status = wait_until(
-        lambda: _answered_or_ended(members, node), deadline=REJOIN_SECONDS, pause=0.05,
-        waiting_for=f"{node} to answer or to end", hint=f"haop logs --node {node}",
-    )  # fmt: skip
+        lambda: _answered_or_ended(members, node),
+        deadline=REJOIN_SECONDS,
+        pause=0.05,
+        waiting_for=f"{node} to answer or to end",
+        hint=f"haop logs --node {node}",
+    )
     if (service := status.node(node).service).state is State.STOPPED and not service.needs_rebuild:
         restart_as_standby(members, status, node)
 

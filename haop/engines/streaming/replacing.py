@@ -44,8 +44,13 @@ def follow(members: Members, progress: Progress) -> None:
     members.runtime.stop(name)  # an earlier call has started it, and the other cluster may have had a failover since
     _start(members, name, progress)
     with progress.step(f"{name} follows the other cluster"):
-        wait_until(lambda: _streams(members, name), deadline=_FOLLOW_SECONDS, pause=0.2,
-                   waiting_for=f"{name} to replicate", hint=f"haop logs --node {name}")  # fmt: skip
+        wait_until(
+            lambda: _streams(members, name),
+            deadline=_FOLLOW_SECONDS,
+            pause=0.2,
+            waiting_for=f"{name} to replicate",
+            hint=f"haop logs --node {name}",
+        )
 
 
 def _start(members: Members, name: str, progress: Progress) -> None:
@@ -65,8 +70,12 @@ def await_last(members: Members, last: Lsn) -> None:
     if not (name := _copy(members)):
         raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
     with connected(members.runtime.endpoint(name), members.accounts.admin) as link:
-        wait_until(lambda: replication.received(link, last), deadline=_LAST_BYTES_SECONDS, pause=0.01,
-                   waiting_for=f"{name} to receive the end of the WAL at {last}")  # fmt: skip
+        wait_until(
+            lambda: replication.received(link, last),
+            deadline=_LAST_BYTES_SECONDS,
+            pause=0.01,
+            waiting_for=f"{name} to receive the end of the WAL at {last}",
+        )
 
 
 def take_over(members: Members, last: Lsn, progress: Progress) -> None:
@@ -75,8 +84,13 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
         return
     if not _copy(members):
         _start(members, _former_primary(members), progress)
-        wait_until(lambda: _copy(members) or members.observe().primary, deadline=_FOLLOW_SECONDS, pause=0.2,
-                   waiting_for="a node to start", hint="haop status, then haop logs")  # fmt: skip
+        wait_until(
+            lambda: _copy(members) or members.observe().primary,
+            deadline=_FOLLOW_SECONDS,
+            pause=0.2,
+            waiting_for="a node to start",
+            hint="haop status, then haop logs",
+        )
         if members.observe().primary:
             return  # it had not followed the other cluster yet
     await_last(members, last)

@@ -25,8 +25,9 @@ _START_SECONDS = 300.0
 
 def pending(members: Members, outdated: Collection[str] = ()) -> Restarts:
     """Everything that needs a restart, on the nodes that answer."""
-    changes = {node.name: settings.pending(node.endpoint, members.accounts.admin)
-               for node in members.observe().reachable}  # fmt: skip
+    changes = {
+        node.name: settings.pending(node.endpoint, members.accounts.admin) for node in members.observe().reachable
+    }
     return Restarts(settings=changes, outdated=tuple(outdated))
 
 
@@ -144,9 +145,12 @@ def _restart(members: Members, name: str, progress: Progress, note: Note = ignor
         note("stopping", name)
         _stop_and_start(members, name, progress)
         wait_until(
-            lambda: _accepts_writes(members, name), deadline=_START_SECONDS, pause=0.02,
-            waiting_for=f"{name} to accept writes", hint=f"haop logs --node {name}",
-        )  # fmt: skip
+            lambda: _accepts_writes(members, name),
+            deadline=_START_SECONDS,
+            pause=0.02,
+            waiting_for=f"{name} to accept writes",
+            hint=f"haop logs --node {name}",
+        )
         followers = frozenset(standby.name for standby in observed.standbys if observed.streams(standby.name))
         await_streaming(members, followers, REJOIN_SECONDS)
 

@@ -58,9 +58,14 @@ def service(
 
 
 def _secrets(
-    spec: ClusterSpec, node: NodeSpec, own: Secrets, places: Mapping[str, Endpoint], tls: Path | None, *,
+    spec: ClusterSpec,
+    node: NodeSpec,
+    own: Secrets,
+    places: Mapping[str, Endpoint],
+    tls: Path | None,
+    *,
     unattended: bool,
-) -> Mapping[PurePosixPath, str]:  # fmt: skip
+) -> Mapping[PurePosixPath, str]:
     accounts = {
         own.monitor_user: own.monitor_password,
         own.replication_user: own.replication_password,

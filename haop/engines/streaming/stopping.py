@@ -27,9 +27,13 @@ def stop(members: Members, name: str, *, seconds: int = STOP_SECONDS) -> bool:
 
 @contextmanager
 def stopped(
-    members: Members, name: str, *, seconds: int = STOP_SECONDS, may_kill: Callable[[Lsn], bool] = _always,
+    members: Members,
+    name: str,
+    *,
+    seconds: int = STOP_SECONDS,
+    may_kill: Callable[[Lsn], bool] = _always,
     is_dead: Callable[[], bool] = lambda: False,
-) -> Iterator[bool]:  # fmt: skip
+) -> Iterator[bool]:
     """Stop a node. After its shutdown checkpoint its data are final: if it then only archives, it is killed.
 
     Args:

@@ -38,6 +38,8 @@ def _start_standbys(members: Members, services: Mapping[str, Service], stopped: 
         members.runtime.start(services[name])
     with suppress(DeadlineExceeded):
         wait_until(
-            lambda: verifying.have_started(members, standbys), deadline=_ANSWER_SECONDS, pause=0.05,
+            lambda: verifying.have_started(members, standbys),
+            deadline=_ANSWER_SECONDS,
+            pause=0.05,
             waiting_for=f"{', '.join(standbys)} to answer",
-        )  # fmt: skip
+        )

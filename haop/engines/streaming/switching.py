@@ -88,10 +88,12 @@ class Switchover:
         ) as primary:
             primary.execute("CHECKPOINT")
         wait_until(
-            self._has_almost_caught_up, deadline=CATCH_UP_SECONDS, pause=0.05,
+            self._has_almost_caught_up,
+            deadline=CATCH_UP_SECONDS,
+            pause=0.05,
             waiting_for=f"{self.plan.new} to catch up with {self.plan.old}",
             hint="nothing was changed; replay on the standby may be paused, delayed, or blocked by a long query",
-        )  # fmt: skip
+        )
 
     def hand_over(self) -> None:
         """Stop the primary, fence it, and promote the standby once it has received all WAL.
@@ -105,17 +107,22 @@ class Switchover:
                 self._note("stopping", old)
                 self._stopping = True
                 stop = stopping.stopped(
-                    self._members, old, seconds=_STOP_SECONDS, may_kill=partial(replication.received, standby),
+                    self._members,
+                    old,
+                    seconds=_STOP_SECONDS,
+                    may_kill=partial(replication.received, standby),
                     is_dead=partial(data.fence_dead, old),
-                )  # fmt: skip
+                )
                 killed = until.enter_context(stop)
                 self._note("killed: archiving did not end" if killed else "stopped", old)
                 fence = until.enter_context(ThreadPoolExecutor(1, "fence")).submit(data.fence, old)
                 last = self._last_record()
                 wait_until(
-                    lambda: replication.received(standby, last), deadline=_LAST_BYTES_SECONDS, pause=0.002,
+                    lambda: replication.received(standby, last),
+                    deadline=_LAST_BYTES_SECONDS,
+                    pause=0.002,
                     waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",
-                )  # fmt: skip
+                )
                 fences.await_certainty(data, old, fence, self._note)
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)

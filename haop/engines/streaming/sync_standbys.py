@@ -77,9 +77,14 @@ class SyncStandbys:
         self._reset(None)
 
     def reconcile(
-        self, status: ClusterStatus, now: float, *, unconfirmed_seconds: Mapping[str, float] = MappingProxyType({}),
-        steady: float = STEADY_SECONDS, degrade: float = DEGRADE_SECONDS,
-    ) -> tuple[str, ...]:  # fmt: skip
+        self,
+        status: ClusterStatus,
+        now: float,
+        *,
+        unconfirmed_seconds: Mapping[str, float] = MappingProxyType({}),
+        steady: float = STEADY_SECONDS,
+        degrade: float = DEGRADE_SECONDS,
+    ) -> tuple[str, ...]:
         """Make the changes that are due now. Call it again about a second later.
 
         Args:

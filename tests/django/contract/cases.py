@@ -127,10 +127,23 @@ def session() -> str | None:
 
 
 CASES: tuple[Callable[[], Any], ...] = (
-    save, delete, children, child_is_made, child_is_found_or_made, children_are_replaced, parent, parent_is_set,
-    parent_of_another_database_is_set, many_to_many, refreshed, prefetched, selected_with_its_parent, remarked, kind,
+    save,
+    delete,
+    children,
+    child_is_made,
+    child_is_found_or_made,
+    children_are_replaced,
+    parent,
+    parent_is_set,
+    parent_of_another_database_is_set,
+    many_to_many,
+    refreshed,
+    prefetched,
+    selected_with_its_parent,
+    remarked,
+    kind,
     session,
-)  # fmt: skip
+)
 
 
 def told(case: Callable[[], Any]) -> Any:

@@ -36,29 +36,70 @@ WAGTAIL = Packaged(
     requirements=("wagtail>=8",),
     project="wagtail_site",
     made_by=("wagtail", "start", "shopsite", "."),
-    anonymous=("/", "/search/?query=page", "/about/", "/about/team/", "/admin/login/", "/admin/password_reset/",
-               "/django-admin/login/", "/documents/1/notes.txt", "/news/", "/news/first/", "/sitemap.xml"),
-    logged_in=("/admin/", "/admin/pages/", "/admin/pages/{home}/", "/admin/images/", "/admin/documents/",
-               "/admin/users/", "/admin/groups/", "/admin/sites/", "/admin/collections/", "/admin/redirects/",
-               "/admin/reports/site-history/", "/admin/account/"),
+    anonymous=(
+        "/",
+        "/search/?query=page",
+        "/about/",
+        "/about/team/",
+        "/admin/login/",
+        "/admin/password_reset/",
+        "/django-admin/login/",
+        "/documents/1/notes.txt",
+        "/news/",
+        "/news/first/",
+        "/sitemap.xml",
+    ),
+    logged_in=(
+        "/admin/",
+        "/admin/pages/",
+        "/admin/pages/{home}/",
+        "/admin/images/",
+        "/admin/documents/",
+        "/admin/users/",
+        "/admin/groups/",
+        "/admin/sites/",
+        "/admin/collections/",
+        "/admin/redirects/",
+        "/admin/reports/site-history/",
+        "/admin/account/",
+    ),
     writing={"/admin/pages/{home}/edit/": "it notes who edits a page, to warn a second editor"},
     form=("/admin/collections/add/", "wagtailcore_collection"),
     more={"parent": "1"},
-)  # fmt: skip
+)
 
 OSCAR = Packaged(
     name="oscar",
     requirements=("django-oscar>=4.2", "sorl-thumbnail>=12.10"),
     project="oscar_site",
     made_by=("django-admin", "startproject", "shopsite", "."),
-    anonymous=("/catalogue/", "/dashboard/login/", "/catalogue/category/books_1/", "/search/?q=book", "/basket/",
-               "/accounts/login/", "/password-reset/", "/offers/", "/catalogue/a-book_1/reviews/", "/admin/login/"),
-    logged_in=("/accounts/profile/", "/accounts/orders/", "/accounts/addresses/", "/accounts/wishlists/", "/dashboard/",
-               "/dashboard/catalogue/", "/dashboard/orders/", "/dashboard/users/", "/dashboard/offers/",
-               "/dashboard/reports/"),
+    anonymous=(
+        "/catalogue/",
+        "/dashboard/login/",
+        "/catalogue/category/books_1/",
+        "/search/?q=book",
+        "/basket/",
+        "/accounts/login/",
+        "/password-reset/",
+        "/offers/",
+        "/catalogue/a-book_1/reviews/",
+        "/admin/login/",
+    ),
+    logged_in=(
+        "/accounts/profile/",
+        "/accounts/orders/",
+        "/accounts/addresses/",
+        "/accounts/wishlists/",
+        "/dashboard/",
+        "/dashboard/catalogue/",
+        "/dashboard/orders/",
+        "/dashboard/users/",
+        "/dashboard/offers/",
+        "/dashboard/reports/",
+    ),
     writing={"/catalogue/a-book_1/": "it counts its visits"},
     form=("/dashboard/partners/create/", "partner_partner"),
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True)
@@ -94,8 +135,13 @@ def install(what: Packaged, cluster: Cluster, folder: Path) -> Installed:
 
 def _ran(*argv: str, cwd: Path, environment: Mapping[str, str]) -> str:
     done = subprocess.run(
-        (sys.executable, *argv), cwd=cwd, env={**os.environ, **environment}, capture_output=True, text=True,
-        timeout=280, check=False,
-    )  # fmt: skip
+        (sys.executable, *argv),
+        cwd=cwd,
+        env={**os.environ, **environment},
+        capture_output=True,
+        text=True,
+        timeout=280,
+        check=False,
+    )
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-3000:]
     return done.stdout

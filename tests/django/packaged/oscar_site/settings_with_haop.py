@@ -8,32 +8,64 @@ ALLOWED_HOSTS = ["127.0.0.1"]
 DEBUG = False
 
 INSTALLED_APPS = [
-    "haop.django", *INSTALLED_APPS, "django.contrib.sites", "django.contrib.flatpages",
+    "haop.django",
+    *INSTALLED_APPS,
+    "django.contrib.sites",
+    "django.contrib.flatpages",
     "oscar.config.Shop",
-    *(f"oscar.apps.{name}.apps.{config}Config" for name, config in {
-        "analytics": "Analytics", "checkout": "Checkout", "address": "Address", "shipping": "Shipping",
-        "catalogue": "Catalogue", "catalogue.reviews": "CatalogueReviews", "communication": "Communication",
-        "partner": "Partner", "basket": "Basket", "payment": "Payment", "offer": "Offer", "order": "Order",
-        "customer": "Customer", "search": "Search", "voucher": "Voucher", "wishlists": "Wishlists",
-        "dashboard": "Dashboard", "dashboard.reports": "ReportsDashboard", "dashboard.users": "UsersDashboard",
-        "dashboard.orders": "OrdersDashboard", "dashboard.catalogue": "CatalogueDashboard",
-        "dashboard.offers": "OffersDashboard", "dashboard.partners": "PartnersDashboard",
-        "dashboard.pages": "PagesDashboard", "dashboard.ranges": "RangesDashboard",
-        "dashboard.reviews": "ReviewsDashboard", "dashboard.vouchers": "VouchersDashboard",
-        "dashboard.communications": "CommunicationsDashboard", "dashboard.shipping": "ShippingDashboard",
-    }.items()),
-    "sorl.thumbnail", "widget_tweaks", "haystack", "treebeard", "django_tables2",
-]  # fmt: skip
+    *(
+        f"oscar.apps.{name}.apps.{config}Config"
+        for name, config in {
+            "analytics": "Analytics",
+            "checkout": "Checkout",
+            "address": "Address",
+            "shipping": "Shipping",
+            "catalogue": "Catalogue",
+            "catalogue.reviews": "CatalogueReviews",
+            "communication": "Communication",
+            "partner": "Partner",
+            "basket": "Basket",
+            "payment": "Payment",
+            "offer": "Offer",
+            "order": "Order",
+            "customer": "Customer",
+            "search": "Search",
+            "voucher": "Voucher",
+            "wishlists": "Wishlists",
+            "dashboard": "Dashboard",
+            "dashboard.reports": "ReportsDashboard",
+            "dashboard.users": "UsersDashboard",
+            "dashboard.orders": "OrdersDashboard",
+            "dashboard.catalogue": "CatalogueDashboard",
+            "dashboard.offers": "OffersDashboard",
+            "dashboard.partners": "PartnersDashboard",
+            "dashboard.pages": "PagesDashboard",
+            "dashboard.ranges": "RangesDashboard",
+            "dashboard.reviews": "ReviewsDashboard",
+            "dashboard.vouchers": "VouchersDashboard",
+            "dashboard.communications": "CommunicationsDashboard",
+            "dashboard.shipping": "ShippingDashboard",
+        }.items()
+    ),
+    "sorl.thumbnail",
+    "widget_tweaks",
+    "haystack",
+    "treebeard",
+    "django_tables2",
+]
 SITE_ID = 1
 MIDDLEWARE = [
-    "haop.django.HealthCheckMiddleware", *MIDDLEWARE, "oscar.apps.basket.middleware.BasketMiddleware",
+    "haop.django.HealthCheckMiddleware",
+    *MIDDLEWARE,
+    "oscar.apps.basket.middleware.BasketMiddleware",
     "django.contrib.flatpages.middleware.FlatpageFallbackMiddleware",
-]  # fmt: skip
+]
 TEMPLATES[0]["OPTIONS"]["context_processors"] += [
-    "oscar.apps.search.context_processors.search_form", "oscar.apps.checkout.context_processors.checkout",
+    "oscar.apps.search.context_processors.search_form",
+    "oscar.apps.checkout.context_processors.checkout",
     "oscar.apps.communication.notifications.context_processors.notifications",
     "oscar.core.context_processors.metadata",
-]  # fmt: skip
+]
 AUTHENTICATION_BACKENDS = [
     "oscar.apps.customer.auth_backends.EmailBackend",
     "django.contrib.auth.backends.ModelBackend",

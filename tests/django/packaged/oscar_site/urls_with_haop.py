@@ -5,6 +5,7 @@ from django.contrib import admin
 from django.urls import include, path
 
 urlpatterns = [
-    path("api/health/", include("haop.django.urls")), path("admin/", admin.site.urls),
+    path("api/health/", include("haop.django.urls")),
+    path("admin/", admin.site.urls),
     path("", include(apps.get_app_config("oscar").urls[0])),
-]  # fmt: skip
+]

@@ -71,10 +71,17 @@ class Command(BaseCommand):
                 return
             rows = [line.split("|") for line in _ITEMS.strip().splitlines()]
             items = Item.objects.bulk_create(
-                Item(name=name, kind=kind, location=location, supplier=supplier, unit=unit, quantity=quantity,
-                     minimum=minimum)
+                Item(
+                    name=name,
+                    kind=kind,
+                    location=location,
+                    supplier=supplier,
+                    unit=unit,
+                    quantity=quantity,
+                    minimum=minimum,
+                )
                 for name, kind, location, supplier, unit, quantity, minimum in rows
-            )  # fmt: skip
+            )
             Movement.objects.bulk_create(_movements(items))
             self.stdout.write(f"created {len(items)} items and {_MOVEMENTS} movements")
 
@@ -85,8 +92,12 @@ def _movements(items: list[Item]) -> list[Movement]:
     made = []
     for _ in range(_MOVEMENTS):
         into = chance.random() < 0.2
-        made.append(Movement(
-            item=chance.choice(items), at=now - timedelta(minutes=chance.randrange(_DAYS * 24 * 60)),
-            change=chance.randint(5, 20) if into else -chance.randint(1, 4), reason="delivery" if into else "taken",
-        ))  # fmt: skip
+        made.append(
+            Movement(
+                item=chance.choice(items),
+                at=now - timedelta(minutes=chance.randrange(_DAYS * 24 * 60)),
+                change=chance.randint(5, 20) if into else -chance.randint(1, 4),
+                reason="delivery" if into else "taken",
+            )
+        )
     return made
