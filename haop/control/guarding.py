@@ -14,13 +14,12 @@ from pathlib import Path
 from typing import Any
 
 import haop
-from haop import state_file
+from haop import pids, state_file
 from haop.clock import moment
 from haop.control import guard_environment, kernel_lock
 from haop.errors import HaopError, Refused
 from haop.process import spawn
 from haop.project import CONFIG, ENV, Project
-from haop.runtimes import processes
 from haop.runtimes.priority import Priority
 from haop.waiting import wait_until
 
@@ -166,7 +165,7 @@ def last_status(project: Project) -> Mapping[str, Any]:
 
 def stalled(project: Project, there: GuardProcess) -> str | None:
     """Why a running guard does not work; None if it works."""
-    if processes.is_stopped(there.pid):
+    if pids.is_stopped(there.pid):
         return f"process {there.pid} is stopped by a signal"
     status, now = status_of(project, there), moment()
     boot, beat = (status["boot"], status["beat"]) if "beat" in status else (there.boot, there.began)
@@ -213,10 +212,10 @@ def ensure(project: Project) -> GuardProcess | None:
     path.touch(mode=0o600)
     before = path.stat().st_size
     pid = spawn(argv(project), log=path, environment=guard_environment.inherited(), cwd=Path("/"))
-    identity = processes.identity(pid)
+    identity = pids.identity(pid)
 
     def started() -> GuardProcess | None:
-        if not processes.lives(pid, identity) and not running_guard(project):
+        if not pids.lives(pid, identity) and not running_guard(project):
             output = path.read_bytes()[before:].decode(errors="replace").strip() or "no output"
             raise HaopError(f"the guard ended at startup: {output}", hint="run it in the foreground: haop guard run")
         return running_guard(project)
@@ -241,13 +240,13 @@ def stop(project: Project) -> GuardProcess | None:
     """
     running = running_guard(project)
     ending = {running.pid: running.process} if running else {}
-    for pid in processes.running(argv(project)[1:], project.root):
-        ending.setdefault(pid, processes.identity(pid))
+    for pid in pids.running(argv(project)[1:], project.root):
+        ending.setdefault(pid, pids.identity(pid))
     for pid, process in ending.items():
-        processes.signal_to(pid, process, signal.SIGTERM)
-        processes.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
+        pids.signal_to(pid, process, signal.SIGTERM)
+        pids.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(
-            partial(processes.is_over, pid, process),
+            partial(pids.is_over, pid, process),
             deadline=_END_SECONDS,
             pause=0.02,
             waiting_for=f"the guard (process {pid}) to end",

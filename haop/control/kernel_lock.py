@@ -13,8 +13,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from haop import pids
 from haop.errors import Refused
-from haop.runtimes import processes
 
 
 class Held:
@@ -52,7 +52,7 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
         return
     try:
         with suppress(OSError):  # a full disk: the lock itself needs no space
-            _write(descriptor, {"pid": os.getpid(), "process": processes.identity(os.getpid()), **record})
+            _write(descriptor, {"pid": os.getpid(), "process": pids.identity(os.getpid()), **record})
         yield Held(descriptor, path)
     finally:
         with suppress(OSError):
@@ -81,7 +81,7 @@ def read(path: Path) -> Mapping[str, Any] | None:
 def holder(path: Path) -> Mapping[str, Any] | None:
     """The record of the running process that holds the lock; None if there is none, or no record yet."""
     record = read(path)
-    lives = record and isinstance(record.get("pid"), int) and processes.lives(record["pid"], record.get("process"))
+    lives = record and isinstance(record.get("pid"), int) and pids.lives(record["pid"], record.get("process"))
     return record if lives else None
 
 

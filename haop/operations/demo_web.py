@@ -12,13 +12,12 @@ from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 
-from haop import tailing
+from haop import pids, tailing
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.operations import dsn
 from haop.operations.cluster import Cluster
 from haop.operations.init_defaults import free_ports
 from haop.process import run, spawn
-from haop.runtimes import processes
 from haop.sidecars.web import demo_folder
 from haop.waiting import wait_until
 
@@ -90,7 +89,7 @@ def start(cluster: Cluster) -> Site:
     environment = {**_environment(cluster), "HOST": _HOST, "PORT": str(port)}
     argv = (sys.executable, "-m", "gunicorn", "laboratory.wsgi")
     pid = spawn(argv, log=log, environment=environment, cwd=demo_folder())
-    site = Site(port=port, pid=pid, process=processes.identity(pid), log=log)
+    site = Site(port=port, pid=pid, process=pids.identity(pid), log=log)
     try:
         wait_until(lambda: _answers(site), deadline=_START_SECONDS, pause=0.05, waiting_for="the application to answer")
     except BaseException as error:
@@ -127,17 +126,17 @@ def asked(site: Site) -> Iterator[Pages]:
 
 def end(site: Site) -> None:
     """Stop it after it has answered the current requests."""
-    processes.signal_to(site.pid, site.process, signal.SIGTERM)
+    pids.signal_to(site.pid, site.process, signal.SIGTERM)
     try:
         _await_end(site)
     except DeadlineExceeded:
-        processes.signal_to(site.pid, site.process, signal.SIGKILL)  # its workers then end by themselves
+        pids.signal_to(site.pid, site.process, signal.SIGKILL)  # its workers then end by themselves
         _await_end(site)
 
 
 def _await_end(site: Site) -> None:
     wait_until(
-        lambda: not processes.lives(site.pid, site.process),
+        lambda: not pids.lives(site.pid, site.process),
         deadline=_END_SECONDS,
         waiting_for=f"the application (process {site.pid}) to end",
     )
@@ -163,7 +162,7 @@ def _environment(cluster: Cluster) -> Mapping[str, str]:
 
 
 def _answers(site: Site) -> bool:
-    if not processes.lives(site.pid, site.process):
+    if not pids.lives(site.pid, site.process):
         raise HaopError(f"the application ended at startup: {_log_end(site.log)}")
     return _problem(site, _LIVE) is None
 

@@ -15,6 +15,7 @@ from pathlib import Path, PurePosixPath
 
 import psutil
 
+from haop import pids
 from haop.errors import CommandFailed, DeadlineExceeded, Refused
 from haop.model.endpoint import Endpoint
 from haop.model.service import Exit, Kind, LogLine, Service, ServiceState, State
@@ -140,7 +141,7 @@ class LocalRuntime:
         fenced, intruder = self._folders.fenced(name), self.data.intruder(name)
         if process := self.data.process(name):
             old = processes.started_with(process, data)
-            state = State.PAUSED if processes.paused(process) else State.RUNNING
+            state = State.PAUSED if pids.paused(process) else State.RUNNING
             return ServiceState(state, fenced, origin=str(old.parents[3]), files_missing=old != data, intruder=intruder)
         if self._folders.holds(name, _VERSION):
             needs_rebuild = markers.needs_rebuild(self._folders.word(name))
@@ -245,10 +246,10 @@ class LocalRuntime:
 
     def frozen(self, name: str) -> bool:
         """As SIGSTOP does it."""
-        if name in self._seen and processes.is_awake(*self._seen[name]):
+        if name in self._seen and pids.is_awake(*self._seen[name]):
             return False
         if process := self.data.process(name):
-            self._seen[name] = process.pid, processes.identity(process.pid)
+            self._seen[name] = process.pid, pids.identity(process.pid)
         return process is not None and processes.all_paused(process)
 
     def psql(self) -> Path | None:

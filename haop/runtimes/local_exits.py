@@ -14,6 +14,7 @@ from typing import Protocol
 
 import psutil
 
+from haop import pids
 from haop.model.service import ENDED, Exit
 from haop.rights import RunAs
 from haop.runtimes import processes
@@ -130,7 +131,7 @@ class _PollingWatcher:
     def wait(self, seconds: float) -> Sequence[str]:
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            if ended := [each for each in self._processes if not processes.alive(each[1])]:
+            if ended := [each for each in self._processes if not pids.alive(each[1])]:
                 self._processes = [each for each in self._processes if each not in ended]
                 return [name for name, _ in ended]
             time.sleep(_POLL_SECONDS)

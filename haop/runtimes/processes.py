@@ -1,27 +1,20 @@
-"""Finds, checks and signals the processes of nodes on this machine. Only this package imports psutil.
-
-A process is identified by its ID *and* its start time, so that no signal reaches another process that has got the same
-ID later: psutil checks that before every signal.
-"""
+"""Finds, freezes and kills the processes of nodes on this machine."""
 
 import json
 import logging
-import os
 import socket
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
-from haop import files
-from haop.clock import boot_id
 from haop.errors import HaopError
-from haop.process import reap
+from haop.pids import HAS_PROC, alive, identity, paused
 from haop.rights import RunAs
 from haop.runtimes import private_files
-from haop.runtimes.working_directory import HAS_PROC, works_in
+from haop.runtimes.working_directory import works_in
 from haop.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -36,44 +29,6 @@ def remember(record: Path, pid: int) -> None:
     making = record.with_suffix(".new")  # a guard reads it at any moment
     making.write_text(json.dumps({"pid": pid, "identity": known}), encoding="utf-8")
     making.replace(record)
-
-
-def identity(pid: int) -> str | None:
-    """A unique identity of a process, also after a change of the clock; None if it does not exist."""
-    try:
-        if HAS_PROC:  # psutil's start time depends on the wall clock
-            ticks = (
-                Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()[19]
-            )
-            return f"{boot_id()}:{ticks}"
-        return str(psutil.Process(pid).create_time())
-    except (OSError, IndexError, psutil.Error):
-        return None
-
-
-def lives(pid: int, known: str | None) -> bool:
-    """Whether exactly this process is still running."""
-    try:
-        return known is not None and alive(psutil.Process(pid)) and identity(pid) == known
-    except psutil.NoSuchProcess:
-        return False
-
-
-def is_over(pid: int, known: str | None) -> bool:
-    """Whether exactly this process has exited."""
-    return not lives(pid, known)
-
-
-def signal_to(pid: int, known: str | None, number: int) -> None:
-    """Send a signal to exactly this process, if it is running."""
-    with suppress(psutil.NoSuchProcess):
-        process = psutil.Process(pid)
-        if identity(pid) == known:
-            try:
-                process.send_signal(number)
-            except psutil.AccessDenied as error:
-                hint = f"stop it as root: sudo kill {pid}"
-                raise HaopError(f"process {pid} belongs to {process.username()}", hint=hint) from error
 
 
 def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
@@ -127,24 +82,6 @@ def named(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
     return frozenset(pid for pid in found if pid > 0)
 
 
-def alive(process: psutil.Process) -> bool:
-    """Whether a process is running. A zombie responds to signal 0, but is not."""
-    try:
-        if process.status() != psutil.STATUS_ZOMBIE:
-            return process.is_running()
-    except psutil.NoSuchProcess:
-        return False
-    reap(process.pid)
-    return False
-
-
-def paused(process: psutil.Process) -> bool:
-    """Whether a signal has stopped the process."""
-    with suppress(psutil.NoSuchProcess):
-        return bool(process.status() == psutil.STATUS_STOPPED)
-    return False
-
-
 def all_paused(process: psutil.Process) -> bool:
     """Whether a signal has stopped the process and all its children, as far as a signal can.
 
@@ -154,36 +91,6 @@ def all_paused(process: psutil.Process) -> bool:
     with suppress(psutil.NoSuchProcess):
         return paused(process) and all(child.status() in still for child in process.children())
     return False
-
-
-def is_awake(pid: int, known: str | None) -> bool:
-    """Whether exactly this process is neither stopped nor ended, from one short read; False: ask psutil."""
-    fields = files.of_kernel(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
-    return bool(fields and known and fields[0] in "RSD" and known.endswith(f":{fields[19]}"))
-
-
-def is_stopped(pid: int) -> bool:
-    """Whether a signal has stopped the process with this ID; False if it does not exist."""
-    try:
-        return paused(psutil.Process(pid))
-    except psutil.NoSuchProcess:
-        return False
-
-
-def running(arguments: Sequence[str], folder: Path) -> list[int]:
-    """The other processes of this user or the folder's owner that have these arguments and see the same folder.
-
-    Processes in containers have other files, so the same arguments there may mean another project.
-    """
-    own, found = folder.stat(), []
-    for process in psutil.process_iter():
-        with suppress(psutil.Error, OSError):
-            if process.pid == os.getpid() or process.cmdline()[1:] != [*arguments]:
-                continue
-            seen = Path(f"/proc/{process.pid}/root/{folder}").stat() if HAS_PROC else own
-            if process.uids().effective in {os.geteuid(), own.st_uid} and os.path.samestat(seen, own):
-                found.append(process.pid)
-    return found
 
 
 def freeze(process: psutil.Process, name: str) -> None:

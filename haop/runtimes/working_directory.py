@@ -14,9 +14,9 @@ import psutil
 
 from haop.clock import SYSTEM_CLOCK, Clock
 from haop.errors import HaopError
+from haop.pids import HAS_PROC
 
 SERVER = "postgres"  # the kernel's name of each server process, whatever its title
-HAS_PROC = Path("/proc/self/cwd").exists()
 
 
 def end_all(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_CLOCK) -> None:

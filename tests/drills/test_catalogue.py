@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from haop import pids
 from haop.control import intent
 from haop.drills.catalogue import drills, find, require_known
 from haop.drills.run import DrillRun
@@ -115,7 +116,7 @@ def test_every_drill_has_a_test_case_that_runs_it():
 
 @only_local  # the guard waits in the same way beside containers
 def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
-    signal_to = processes.signal_to
+    signal_to = pids.signal_to
 
     def late(*arguments):
         time.sleep(1.5)  # many times as long as a promotion takes

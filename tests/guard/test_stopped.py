@@ -6,6 +6,7 @@ import time
 import psutil
 import pytest
 
+from haop import pids
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.runtimes import processes
@@ -38,12 +39,12 @@ def test_a_child_that_has_ended_counts_as_stopped() -> None:
                 deadline=60,
                 waiting_for="the end of the child",
             )
-            known = processes.identity(parent.pid)
+            known = pids.identity(parent.pid)
             assert not processes.all_paused(parent)
-            assert processes.is_awake(parent.pid, known)
-            assert not processes.is_awake(parent.pid, f"{known}1"), "another process with this ID"
+            assert pids.is_awake(parent.pid, known)
+            assert not pids.is_awake(parent.pid, f"{known}1"), "another process with this ID"
             processes.freeze(parent, "the parent")
             assert processes.all_paused(parent)
-            assert not processes.is_awake(parent.pid, known)
+            assert not pids.is_awake(parent.pid, known)
         finally:
             parent.kill()

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from haop import pids
 from haop.control import guarding, intent
 from haop.errors import HaopError
 from haop.guard.acts import Acts
@@ -27,7 +28,6 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres.probing import ProbeConnection, try_connect
-from haop.runtimes import processes
 from haop.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
@@ -144,7 +144,7 @@ def test_a_guard_whose_lock_is_removed_takes_it_again_and_of_two_one_remains(sho
 
 
 def running(cluster: Cluster) -> list[int]:
-    return processes.running(guarding.argv(cluster.project)[1:], cluster.project.root)
+    return pids.running(guarding.argv(cluster.project)[1:], cluster.project.root)
 
 
 @only_local  # the same

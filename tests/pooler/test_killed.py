@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
+from haop import pids
 from haop.control import guard_hold, guarding
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.runtimes import processes
 from haop.sidecars.pooler import Pooler
 from haop.waiting import wait_until
 from tests import support
@@ -93,7 +93,7 @@ def switch_and_kill(shop, victims, at, sooner):
     assert guard
     with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:
         if "guard" in victims:
-            processes.signal_to(guard.pid, guard.process, signal.SIGKILL)
+            pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
         if "pooler" in victims:
             shop.runtime.kill(Pooler.name)
         moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)

@@ -2,11 +2,11 @@
 
 import signal
 
+from haop import pids
 from haop.control import guard_hold, guarding
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
 from haop.operations.cluster import Cluster
-from haop.runtimes import processes
 from haop.waiting import wait_until
 
 
@@ -38,7 +38,7 @@ class GuardKilled(Drill):
             lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
         )
         if guard:
-            processes.signal_to(guard.pid, guard.process, signal.SIGKILL)
+            pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
         stage.until_undone.close()  # the next guard does not wait
         if not guard or stage.promotion():  # a guard that an older haop has started does not wait
