@@ -12,7 +12,7 @@ from functools import partial
 from benchmarks.backup_sides import Barman
 from haop.backup.service import BackupService
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 

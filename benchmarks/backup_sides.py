@@ -17,9 +17,9 @@ from haop.backup.recovery import discard_unplaced
 from haop.backup.service import BackupService
 from haop.operations.cluster import Cluster
 from haop.postgres.binaries import installation
-from haop.progress import UNSEEN
 from haop.runtimes.base import RESTORED
-from haop.waiting import wait_until
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 
 MAJOR = 18
@@ -30,7 +30,7 @@ from pathlib import Path
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.operations.cluster import Cluster
-from haop.progress import UNSEEN
+from haop.system.progress import UNSEEN
 from haop.project import load
 Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), UNSEEN).beside(sys.argv[2], UNSEEN, "primary", "")
 """

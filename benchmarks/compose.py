@@ -7,7 +7,7 @@ from pathlib import Path
 
 from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, wall
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 MAJOR = 15

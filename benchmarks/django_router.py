@@ -31,7 +31,7 @@ from benchmarks.figures import record
 from benchmarks.timing import RUNS
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import open_connection
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import TABLE, make_whole
 from tests.django.serving import REPOSITORY, Served, served, urls

@@ -11,8 +11,8 @@ import psutil
 from benchmarks.figures import TABLES, Cell, record
 from benchmarks.gaps import Seen
 from benchmarks.haop_side import MAJOR
-from haop import process
 from haop.postgres.binaries import installation
+from haop.system import programs
 
 
 class Run(NamedTuple):
@@ -125,7 +125,7 @@ def machine(runs: Iterable[Run]) -> str:
     versions = ", ".join(dict.fromkeys(run.version for run in runs))
     return (
         f"{cores} cores, {platform.freedesktop_os_release()['PRETTY_NAME']}, Python {platform.python_version()}, "
-        f"{process.run((str(installation(MAJOR).bindir / 'postgres'), '--version')).stdout.strip()}; {versions}"
+        f"{programs.run((str(installation(MAJOR).bindir / 'postgres'), '--version')).stdout.strip()}; {versions}"
     )
 
 

@@ -15,7 +15,7 @@ from benchmarks.clients import ACKNOWLEDGED
 from haop.errors import DeadlineExceeded
 from haop.model.endpoint import Endpoint
 from haop.postgres.connection import Login
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 WRITER, READER, READER_OF_STANDBYS, KEPT, NEW = "writer", "reader, any", "reader, prefer-standby", "kept", "new"
 

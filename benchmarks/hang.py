@@ -13,7 +13,7 @@ import time
 from haop.engines.streaming import unconfirmed
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 AT_MOST_SECONDS = 11.0

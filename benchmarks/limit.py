@@ -28,7 +28,7 @@ from haop.engines.base import ignored
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.postgres.connection import Login, open_connection
-from haop.progress import UNSEEN
+from haop.system.progress import UNSEEN
 from tests import support
 
 WARM_UP_SECONDS = 1.0

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from benchmarks.figures import SATURATED
-from haop import process
+from haop.system import programs
 
 _BUSY = "while :; do :; done"
 _WRITER = 'while dd if=/dev/zero of="$0/written" bs=1M count=200 conv=fsync; do :; done'
@@ -31,12 +31,12 @@ def saturated() -> Iterator[None]:
     Raises:
         CommandFailed: no image can be built.
     """
-    process.run(("sh", "-c", _BUILD), environment=os.environ, timeout=600)
+    programs.run(("sh", "-c", _BUILD), environment=os.environ, timeout=600)
     with tempfile.TemporaryDirectory() as folder, ExitStack() as until:
-        until.callback(process.run, _PRUNE.split(), environment=os.environ)
+        until.callback(programs.run, _PRUNE.split(), environment=os.environ)
         for script in (*[_BUSY] * 4 * (os.cpu_count() or 1), _WRITER, f"while {_BUILD}; do {_PRUNE}; done"):
             argv = ("sh", "-c", f"echo begun; exec >/dev/null 2>&1; {script}", folder)
-            until.enter_context(process.attached(argv, environment=os.environ, ready="begun"))
+            until.enter_context(programs.attached(argv, environment=os.environ, ready="begun"))
         yield
 
 

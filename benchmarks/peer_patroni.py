@@ -22,7 +22,7 @@ import psutil
 from haop.errors import CommandFailed, Refused
 from haop.model.endpoint import Endpoint
 from haop.postgres.connection import Login
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 HOST = "127.0.0.1"

@@ -17,10 +17,10 @@ from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.errors import ConnectionFailed, Refused
 from haop.model.endpoint import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.process import run
-from haop.rights import RunAs
 from haop.runtimes import os_user
-from haop.waiting import wait_until
+from haop.system.privileges import RunAs
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 # A check each 0.5 s, one retry as soon, and an old primary is trusted to be gone as soon. Its defaults: 5 s, 2 s, 5 s,
 # 20 s, 30 s and 10 s. With so short a `primary_demote_timeout` nothing holds a partitioned primary back in time

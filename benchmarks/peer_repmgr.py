@@ -18,9 +18,9 @@ from benchmarks.peer_patroni import HOST, end_leftovers, free_ports
 from haop.errors import Refused
 from haop.model.endpoint import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.process import run
-from haop.rights import RunAs
 from haop.runtimes import os_user
+from haop.system.privileges import RunAs
+from haop.system.programs import run
 
 # repmgr's documentation asks for senders and slots, which PostgreSQL has enough of by itself, and for checksums or
 # wal_log_hints; a rewind needs WAL from before the promotion.

@@ -9,7 +9,7 @@ from benchmarks.peer_patroni import PatroniPeer, is_complete, patroni_cluster, r
 from benchmarks.peer_repmgr import RepmgrPeer, repmgr_cluster
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.postgres.connection import Login, connected
-from haop.process import run
+from haop.system.programs import run
 
 # repmgrd runs and is not paused; a standby's follows whom the cluster has as its primary, and saw it at most 2 s ago.
 _REPMGRD = """

@@ -5,7 +5,7 @@ import os
 from haop.model.endpoint import Endpoint
 from haop.postgres.binaries import installation
 from haop.postgres.connection import Login
-from haop.process import run
+from haop.system.programs import run
 
 
 def pgbench(endpoint: Endpoint, login: Login, *words: str, major: int, seconds: float = 300) -> str:

@@ -27,8 +27,8 @@ from haop.errors import HaopError
 from haop.model.endpoint import Endpoint
 from haop.operations import dsn
 from haop.operations.cluster import Cluster
-from haop.process import spawn
-from haop.waiting import wait_until
+from haop.system.programs import spawn
+from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.conftest import await_primary, await_watching, await_whole
 from tests.pooler.support import answers, await_writes, clients, pooled, through

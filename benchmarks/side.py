@@ -20,8 +20,8 @@ from psycopg import sql
 from haop.errors import CommandFailed, ConnectionFailed
 from haop.model.endpoint import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.process import run
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:
     import subprocess

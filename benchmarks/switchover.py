@@ -30,7 +30,7 @@ from haop.operations.initialise import Wishes, initialise
 from haop.postgres import drilling, replication
 from haop.postgres.binaries import installation
 from haop.postgres.connection import Login, connected
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 MAJOR = 15

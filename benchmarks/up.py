@@ -8,8 +8,8 @@ from pathlib import Path
 from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, wall
 from haop.postgres.binaries import Installation, installations
-from haop.rights import RunAs
 from haop.runtimes import os_user
+from haop.system.privileges import RunAs
 from tests import support
 
 

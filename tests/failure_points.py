@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import patch
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 START = "start"  # the point at which the command begins
 VERIFIED = "after verify: every standby"  # the last step of every command that starts a cluster

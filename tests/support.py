@@ -29,16 +29,16 @@ from haop.operations.initialise import Wishes, initialise
 from haop.operations.up import up
 from haop.postgres.binaries import installation, installations
 from haop.postgres.connection import Login, connected
-from haop.process import run
-from haop.progress import UNSEEN, Unseen
 from haop.project import load
-from haop.rights import RunAs
 from haop.runtimes import os_user, preflight, shared_memory
 from haop.runtimes.compose import ComposeRuntime
 from haop.runtimes.hosts import HostsRuntime
 from haop.runtimes.local import LocalRuntime
 from haop.runtimes.processes import port_holder
-from haop.waiting import wait_until
+from haop.system.privileges import RunAs
+from haop.system.programs import run
+from haop.system.progress import UNSEEN, Unseen
+from haop.system.waiting import wait_until
 
 Quiet = Unseen  # steps that nobody watches
 # Tests do not need to survive a power cut of this machine.

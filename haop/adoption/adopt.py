@@ -12,13 +12,10 @@ from shlex import quote
 
 from haop.adoption import override, passwords, plan, record
 from haop.adoption.record import Record
-from haop.control import guard_hold, lock
-from haop.control.audit import audited
 from haop.docker import application
 from haop.docker.containers import Containers
 from haop.docker.foreign import Foreign, foreign
 from haop.errors import HaopError, Refused
-from haop.interrupts import defer_signals
 from haop.model.adoption import Adoption, OldContainer
 from haop.model.spec import node_image
 from haop.operations import render, status, up
@@ -26,9 +23,11 @@ from haop.operations.cluster import Cluster
 from haop.operations.initialise import write_project
 from haop.postgres import scram
 from haop.postgres.queries import query
-from haop.progress import Progress
-from haop.project import load
+from haop.project import guard_hold, load, locks
+from haop.project.audit import audited
 from haop.runtimes.container_checks import check_settings
+from haop.system.programs import defer_signals
+from haop.system.progress import Progress
 
 
 def execute(
@@ -50,7 +49,7 @@ def execute(
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
     cluster = Cluster.of(project := load(folder))
     with (
-        lock.held(project, "adopt"),
+        locks.held(project, "adopt"),
         guard_hold.hold(project, "adopt"),
         audited(project, "adopt", node="db1") as outcome,
         _resumable(folder, begun),

@@ -11,11 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop import rendering, state_file
 from haop.docker import application
 from haop.errors import HaopError
 from haop.model.adoption import OldContainer, OldServer, Override, Taken
-from haop.project import STATE
+from haop.project import STATE, rendering
+from haop.system import state_file
 
 _BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
 _LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from haop import rendering
 from haop.adoption import override, passwords, problems, record, rules
 from haop.adoption.record import Record
 from haop.docker import application
@@ -17,7 +16,7 @@ from haop.model.adoption import Adoption, OldContainer, OldServer, Remark, appli
 from haop.operations.init_defaults import free_ports
 from haop.operations.initialise import check, name_from
 from haop.postgres.queries import query
-from haop.project import CONFIG
+from haop.project import CONFIG, rendering
 from haop.runtimes.processes import port_holder
 
 

@@ -6,10 +6,10 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from haop import state_file
 from haop.errors import Refused
 from haop.model.adoption import Account, Adoption, ComposeProject, Override, Taken
 from haop.project import STATE
+from haop.system import state_file
 
 _NAME = "adopt.json"
 

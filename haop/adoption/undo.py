@@ -7,8 +7,6 @@ from pathlib import Path
 
 from haop.adoption import override
 from haop.adoption.record import Record
-from haop.clock import SYSTEM_CLOCK
-from haop.control.audit import audited
 from haop.docker import application
 from haop.docker.foreign import Foreign, foreign
 from haop.engines.base import ignored
@@ -19,8 +17,10 @@ from haop.operations import down, switchover, up
 from haop.operations.cluster import Cluster
 from haop.postgres.queries import query
 from haop.postgres.roles import READER
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _START_SECONDS = 120.0
 

@@ -11,7 +11,6 @@ from haop.backup.lines import Line
 from haop.backup.offsite import OffsiteStore
 from haop.backup.repository import Backup, Health, Repository
 from haop.backup.service import BackupService, started
-from haop.control.audit import audited
 from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
@@ -20,9 +19,10 @@ from haop.model.spec import ClusterSpec
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
+from haop.project.audit import audited
 from haop.sidecars.backup import Archive
 from haop.sidecars.offsite import Offsite
+from haop.system.progress import Progress
 
 
 def health(cluster: Cluster) -> Health:

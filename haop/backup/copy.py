@@ -10,7 +10,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop import rendering
 from haop.backup import folder as repository_folder
 from haop.backup.from_backup import note_of_new_cluster
 from haop.backup.offsite import OffsiteStore
@@ -18,15 +17,15 @@ from haop.backup.origin import Origin, Request
 from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError, Refused
 from haop.operations import down, initialise, render
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes
-from haop.progress import UNSEEN, Progress
-from haop.project import CONFIG, ENV, Project
+from haop.project import CONFIG, ENV, Project, rendering
 from haop.sidecars.backup import Archive
 from haop.sidecars.offsite import Offsite
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import UNSEEN, Progress
 
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from haop.backup import commands
 from haop.backup.repository import Health
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
 from haop.model.containers import layout
 from haop.model.finding import Finding, Severity
@@ -18,6 +17,7 @@ from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.operations.cluster import Cluster
 from haop.sidecars.backup import Archive
+from haop.system.clock import SYSTEM_CLOCK
 
 _LATE = timedelta(minutes=2)
 _UNCOPIED = timedelta(minutes=15)

@@ -10,15 +10,15 @@ from haop.backup.origin import Origin, Request
 from haop.backup.recovery import Recovery
 from haop.backup.restore import home, require_hosts, restorable
 from haop.backup.service import BackupService
-from haop.clock import SYSTEM_CLOCK
-from haop.control.audit import audited
 from haop.errors import HaopError, Refused
 from haop.model.service import State
 from haop.operations import render
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.project.audit import audited
 from haop.sidecars.backup import Archive
 from haop.sidecars.offsite import Offsite
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 
 def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recovery, Origin]:

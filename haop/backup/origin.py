@@ -15,7 +15,7 @@ from haop.backup.service import BackupService
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
-from haop.progress import Progress
+from haop.system.progress import Progress
 
 _LAST_SEGMENTS = 8  # in which the last commit of a line is looked for
 _TIMELINE = "timeline-"

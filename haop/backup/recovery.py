@@ -6,17 +6,17 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from haop import state_file
 from haop.backup import choice
 from haop.backup.choice import Choice, Target
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, explained
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
 from haop.sidecars.backup import Archive
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 _ATTEMPTS = 4  # each waits some seconds for the archive
 

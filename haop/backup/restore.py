@@ -10,17 +10,17 @@ from haop.backup import history
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold
-from haop.control.audit import audited
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import State
 from haop.operations import status, up
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.project import guard_hold
+from haop.project.audit import audited
 from haop.runtimes.data import KeepsData
 from haop.sidecars.backup import Archive
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 if TYPE_CHECKING:
     from datetime import datetime

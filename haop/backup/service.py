@@ -13,9 +13,9 @@ from haop.errors import HaopError, Refused
 from haop.model.service import Service, State
 from haop.operations import render
 from haop.operations.cluster import Cluster
-from haop.progress import UNSEEN
 from haop.runtimes.base import Repeatable
 from haop.sidecars.backup import Archive
+from haop.system.progress import UNSEEN
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # what follows the last of these
 _SCRIPT = "backup.sh"

@@ -6,8 +6,6 @@ from dataclasses import dataclass, replace
 
 from haop.backup.move_back import MoveBack, move_back, quoted
 from haop.backup.recovery import Recovery
-from haop.clock import SYSTEM_CLOCK
-from haop.control.audit import audited
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import session
 from haop.model.confirming import ARCHIVE
@@ -18,7 +16,9 @@ from haop.postgres.connection import Login, connected
 from haop.postgres.loading_role import Loader
 from haop.postgres.manifest import Item, Manifest
 from haop.postgres.printed import Printed
-from haop.progress import Progress
+from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 _CATALOG_SECONDS = 120.0
 

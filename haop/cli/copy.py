@@ -44,14 +44,14 @@ def copy(
     from haop.backup import copy as operation
     from haop.cli.cluster import show_started
     from haop.cli.steps import Steps
-    from haop.control import guard_hold, lock
     from haop.operations.initialise import Wishes
     from haop.operations.up import up
+    from haop.project import guard_hold, locks
 
     request = targets.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
     where, wishes = folder(ctx) / directory, Wishes(name=name, first_port=first_port)
     cluster, recovery = operation.create(open_cluster(ctx), where, wishes, request, Steps(), offsite=offsite)
-    with lock.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
+    with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
         assessment = up(cluster, Steps(), lambda _: True)
     targets.print_result(recovery, as_json=as_json)
     if not as_json:

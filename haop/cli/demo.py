@@ -90,7 +90,7 @@ def _finish(begin: Callable[[str], typer.Context], folder: Path, page: Path | No
 
 def _saved_page(folder: Path) -> Path | None:
     """Copy the drill's page to where it stays: the working folder, or the one for temporary files."""
-    from haop import state_file
+    from haop.system import state_file
 
     for page in (folder / ".haop" / "drills").glob("*.html"):
         for place in (Path.cwd(), Path(tempfile.gettempdir())):

@@ -58,13 +58,13 @@ def doctor(
     """
     from haop.cli import doctor_report
     from haop.cli.console import OUT, print_json
-    from haop.control import lock, moved
     from haop.doctor.examination import examine
+    from haop.project import locks, moved
 
     project = load_project(ctx)
     moved.require_here(project, "doctor")
     if fix:  # before the examination: another haop command could be changing what is examined
-        ctx.with_resource(lock.held(project, "doctor --fix"))
+        ctx.with_resource(locks.held(project, "doctor --fix"))
     examination = examine(project)
     examination, done = _fix(project, examination, assume=yes) if fix else (examination, ())
     if as_json:

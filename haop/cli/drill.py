@@ -161,7 +161,7 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
       haop drill heal --yes --json
     """
     from haop.cli import console
-    from haop.control import intent
+    from haop.project import intent
 
     cluster, primary = open_cluster(ctx, changing="drill heal"), None
     if record := intent.read(cluster.project):

@@ -6,8 +6,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import TYPE_CHECKING
 
-from haop import state_file
 from haop.errors import HaopError, Refused
+from haop.system import state_file
 
 if TYPE_CHECKING:
     from haop.drills.ledger import Ledger

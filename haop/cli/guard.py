@@ -48,10 +48,11 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
     from haop.cli.console import OUT, print_json
     from haop.cli.tables import findings_document
-    from haop.control import guard_hold, guarding
+    from haop.control import guarding
     from haop.errors import Refused
     from haop.model.text import one_line
     from haop.operations.status import observe
+    from haop.project import guard_hold
 
     cluster = open_cluster(ctx)
     project = cluster.project
@@ -117,9 +118,9 @@ def pause(
       haop guard pause --for 30m --why "kernel update"
     """
     from haop.cli.console import OUT
-    from haop.control import guard_hold
     from haop.errors import Refused
     from haop.model.table import parse_duration
+    from haop.project import guard_hold
 
     cluster = open_cluster(ctx)
     project = cluster.project
@@ -148,7 +149,7 @@ def resume(ctx: typer.Context) -> None:
       haop guard resume
     """
     from haop.cli.console import OUT
-    from haop.control import guard_hold
+    from haop.project import guard_hold
 
     cluster = open_cluster(ctx)
     if cluster.engine.promotes_itself:

@@ -10,13 +10,13 @@ import sys
 import threading
 from pathlib import Path
 
-from haop import project, rights
+from haop import project
 from haop.cli import terminal
 from haop.control import guarding
 from haop.errors import HaopError, Refused
 from haop.guard.guard import Guard
 from haop.operations.cluster import Cluster
-from haop.runtimes import priority
+from haop.system import priority, privileges
 
 
 def watch(cluster: Cluster) -> None:
@@ -45,7 +45,7 @@ def main(folder: Path) -> None:
     """The entry point of the process."""
     terminal.clear_libpq_environment()
     try:
-        rights.become_owner(folder, (folder / project.CONFIG).resolve())
+        privileges.become_owner(folder, (folder / project.CONFIG).resolve())
         watch(Cluster.of(project.load(folder)))
     except (HaopError, OSError) as error:
         if (code := terminal.report_error(error)) is None:

@@ -17,7 +17,7 @@ def ask(cluster: "Cluster") -> None:
     """
     import sys
 
-    from haop.control import intent
+    from haop.project import intent
 
     if (record := intent.read(cluster.project)) and sys.stdin.isatty():
         confirm(f"Interrupted: {record.summary}. Repair it first?", assume=False)
@@ -31,7 +31,7 @@ def heal_first(cluster: "Cluster", *, assume: bool) -> None:
     """
     import sys
 
-    from haop.control import intent
+    from haop.project import intent
 
     if not (record := intent.read(cluster.project)):
         return
@@ -47,9 +47,9 @@ def heal_first(cluster: "Cluster", *, assume: bool) -> None:
 def run(cluster: "Cluster") -> str:
     """Repair the cluster; returns the primary's name."""
     from haop.cli.steps import Steps
-    from haop.control import intent
-    from haop.control.audit import audited
     from haop.operations.up import up
+    from haop.project import intent
+    from haop.project.audit import audited
 
     record = intent.read(cluster.project)
     with audited(cluster.project, "drill heal", node=record.node if record else None) as outcome:
@@ -63,7 +63,7 @@ def remind(cluster: "Cluster") -> None:
     """Print what is still interrupted, with -q too: the operator must not leave a broken cluster unknowingly."""
     import typer
 
-    from haop.control import intent
+    from haop.project import intent
 
     if record := intent.read(cluster.project):
         typer.secho(f"\ninterrupted: {record.summary}; repair the cluster: {record.remedy}", fg="yellow", err=True)

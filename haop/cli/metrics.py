@@ -32,7 +32,7 @@ def metrics(
     from haop.errors import Refused
     from haop.monitoring import dashboard as drawn
     from haop.monitoring import serving
-    from haop.shipped import shipped
+    from haop.system.resources import shipped
 
     if rules and dashboard:
         raise Refused("--rules and --dashboard are two files", hint="omit one of both")

@@ -11,7 +11,7 @@ from haop import project
 from haop.errors import HaopError
 from haop.monitoring import notifying, serving
 from haop.operations.cluster import Cluster
-from haop.timings import scaled
+from haop.system.timings import scaled
 
 _LOG = logging.getLogger(__name__)
 _AGAIN_SECONDS = 30.0

@@ -79,8 +79,8 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
     from haop.cli.cluster import show_started
     from haop.cli.console import ERR
     from haop.cli.steps import Steps
-    from haop.control import lock
     from haop.operations import moving
+    from haop.project import locks
 
     for slot in moving.uncopied(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
@@ -91,7 +91,7 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
     other = new if held is old else old
     try:
-        with lock.held(other.project, "move"), other.engine.alone("move"):
+        with locks.held(other.project, "move"), other.engine.alone("move"):
             show_started(new, moving.move(old, new, Steps(), ask), as_json=False)
     except KeyboardInterrupt:
         ERR.print(f"\n{moving.interrupted(old, new)}", style="yellow", soft_wrap=True)
@@ -115,15 +115,15 @@ def _give_up(here: "Cluster", *, assume: bool) -> None:
     """Start this cluster without what its successor has written."""
     from haop.cli.cluster import show_started
     from haop.cli.steps import Steps
-    from haop.control import lock, moved
     from haop.operations import moving
+    from haop.project import locks, moved
 
     left = moved.departure(here.project)
     there = _other(here) if left is None or Path(left.to).exists() else None
     question = "Start this cluster again, without what was written since it moved?"
     with ExitStack() as held:
         if there:
-            held.enter_context(lock.held(there.project, "move"))
+            held.enter_context(locks.held(there.project, "move"))
             held.enter_context(there.engine.alone("move"))
         problem = moving.doubt(there) if there else f"{left.to if left else 'its folder'} is gone"
         if problem:
@@ -147,9 +147,9 @@ def _confirm(question: str, *, assume: bool) -> None:
 def _other(here: "Cluster") -> "Cluster":
     """The cluster that has taken the place of this one, or that this one is a copy of."""
     from haop import project
-    from haop.control import moved
     from haop.errors import Refused
     from haop.operations.cluster import Cluster
+    from haop.project import moved
 
     left, copied = moved.departure(here.project), moved.arrival(here.project)
     if not (left or copied):

@@ -54,8 +54,8 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     Raises:
         Refused: another haop command is changing the cluster.
     """
-    from haop.control import guard_hold, lock, moved
     from haop.operations.cluster import Cluster
+    from haop.project import guard_hold, locks, moved
 
     project = load_project(ctx)
     moved.require_here(project, changing or str(ctx.info_name))
@@ -64,7 +64,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
 
         require_settled(project.root)
     if changing:
-        ctx.with_resource(lock.held(project, changing))
+        ctx.with_resource(locks.held(project, changing))
         if not guarded:
             ctx.with_resource(guard_hold.hold(project, changing))
     cluster = Cluster.of(project)
@@ -83,10 +83,11 @@ def load_project(ctx: typer.Context, *, as_root: bool = False) -> "Project":
     Raises:
         Refused: there is no project, or its owner cannot run haop.
     """
-    from haop import project, rights
+    from haop import project
+    from haop.system import privileges
 
     root = project.find(folder(ctx))
-    if as_root and os.geteuid() == 0 and (owner := rights.owner(root)):
+    if as_root and os.geteuid() == 0 and (owner := privileges.owner(root)):
         with owner.files():
             return project.load(root)
     become_owner(root, (root / project.CONFIG).resolve())
@@ -101,10 +102,10 @@ def become_owner(folder: Path, *more: Path) -> None:
     Raises:
         Refused: the owner cannot run haop, or a file in the folder belongs to another user.
     """
-    from haop import rights
+    from haop.system import privileges
 
     folder = next(parent for parent in (folder, *folder.parents) if os.path.exists(parent))  # noqa: PTH110 - however long
-    if owner := rights.become_owner(folder, *more):
+    if owner := privileges.become_owner(folder, *more):
         from haop.cli.console import ERR
 
         ERR.print(f"{folder} belongs to {owner}: running as {owner}, not as root", style="dim", soft_wrap=True)

@@ -12,7 +12,7 @@ from rich.spinner import Spinner
 from rich.text import Text
 
 from haop.cli.console import ERR
-from haop.waiting import meanwhile
+from haop.system.waiting import meanwhile
 
 
 class Steps:

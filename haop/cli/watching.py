@@ -20,8 +20,7 @@ from rich.text import Text
 
 from haop.cli import tables
 from haop.cli.console import OUT
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.errors import Refused
 from haop.model.service import LogLine
 from haop.model.sizes import size
@@ -29,6 +28,8 @@ from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, sparkline
 from haop.monitoring.seen import Seen, Watcher
 from haop.operations.status import Assessment
+from haop.project import guard_hold
+from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
     from haop.operations.cluster import Cluster

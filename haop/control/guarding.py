@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import Any
 
 import haop
-from haop import pids, state_file
-from haop.clock import moment
-from haop.control import guard_environment, kernel_lock
+from haop.control import guard_environment
 from haop.errors import HaopError, Refused
-from haop.process import spawn
-from haop.project import CONFIG, ENV, Project
-from haop.runtimes.priority import Priority
-from haop.waiting import wait_until
+from haop.project import CONFIG, ENV, Project, locks
+from haop.system import pids, state_file
+from haop.system.clock import moment
+from haop.system.priority import Priority
+from haop.system.programs import spawn
+from haop.system.waiting import wait_until
 
 # What an idle guard reports. It does so every five seconds; an act may take much longer.
 WATCHES = "watches"
@@ -55,12 +55,12 @@ class GuardLock:
         self._project = project
         self._record = record
         self._opened = ExitStack()
-        self._lock: kernel_lock.Held | None = None
+        self._lock: locks.Held | None = None
 
     def acquire(self) -> bool:
         """Take the lock; False if another process holds it."""
         with ExitStack() as opened:
-            lock = kernel_lock.locked(self._project.root, _lock(self._project), self._record, keep_file=True)
+            lock = locks.locked(self._project.root, _lock(self._project), self._record, keep_file=True)
             if (acquired := opened.enter_context(lock)) is None:
                 return False
             self._opened.close()
@@ -114,7 +114,7 @@ def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[Guar
 
 def running_guard(project: Project) -> GuardProcess | None:
     """The running guard; None if there is none."""
-    record = kernel_lock.holder(_lock(project))
+    record = locks.holder(_lock(project))
     if not record or "since" not in record:
         return None
     return GuardProcess(

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.model.adoption import ComposeProject
-from haop.process import run
+from haop.system.programs import run
 
 _START_SECONDS = 600.0  # an image may have to be pulled or built
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
 from haop.model.service import Service
-from haop.process import run, watch
+from haop.system.programs import run, watch
 
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
 _OLDEST = (2, 20)

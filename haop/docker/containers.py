@@ -17,7 +17,7 @@ from haop.docker.execution import run_inside
 from haop.docker.lookup import IDENTITY
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
-from haop.waiting import meanwhile, wait_until
+from haop.system.waiting import meanwhile, wait_until
 
 # A program handles signals a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)

@@ -14,12 +14,12 @@ from typing import IO, Any
 
 from docker.errors import NotFound
 
-from haop import files
 from haop.docker.engine import translated
 from haop.docker.execution import run_inside
 from haop.docker.host_volume import HostVolume, OutOfReachError
 from haop.docker.lookup import Lookup
 from haop.errors import HaopError
+from haop.system import files
 
 # Replaces a file atomically, with the disk blocks of another file in the same folder.
 _WRITE = 'umask 077; printf %s "$2" >"$3"; mv "$3" "$1"'

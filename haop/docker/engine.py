@@ -16,9 +16,9 @@ from docker.errors import APIError, DockerException, NotFound
 from docker.utils import kwargs_from_env
 from urllib3.exceptions import ReadTimeoutError
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.errors import DeadlineExceeded, HaopError, HostSilent, Refused
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.waiting import wait_until
 
 T = TypeVar("T")
 _LOG = logging.getLogger(__name__)

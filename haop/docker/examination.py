@@ -11,7 +11,7 @@ from haop.docker.engine import translated
 from haop.docker.execution import run_inside
 from haop.errors import HaopError
 from haop.model.examined import ContainerSeen, MountSeen, OutlookSeen, PlaceSeen
-from haop.shipped import shipped
+from haop.system.resources import shipped
 
 # The data directory: file system, free kB, mode, owner.
 _DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'

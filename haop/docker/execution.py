@@ -9,7 +9,7 @@ from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
 from haop.errors import DeadlineExceeded
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _HEADER = struct.Struct(">BxxxL")  # stream of the next chunk (1 stdout, 2 stderr), its size in bytes
 

@@ -10,7 +10,7 @@ from haop.docker.engine import translated
 from haop.docker.lookup import IDENTITY
 from haop.errors import HaopError
 from haop.model.hosts import SOCKET
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _BEGIN_SECONDS, _END_SECONDS = 15.0, 60.0
 

@@ -14,7 +14,7 @@ from io import FileIO
 from pathlib import Path
 from typing import Any
 
-from haop import files
+from haop.system import files
 
 _GROUPS = "/sys/fs/cgroup"
 

@@ -9,10 +9,10 @@ from typing import Any
 import docker
 from docker.errors import NotFound
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.docker.engine import connect, translated
 from haop.errors import HaopError, Refused
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.waiting import wait_until
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"

@@ -4,19 +4,19 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 
-from haop.control.audit import audited
 from haop.doctor.checks.containers import fenced_and_restarted
 from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import narrowed
 from haop.doctor.facts import Facts
+from haop.etcd import client
 from haop.model.diagnosis import Gap
 from haop.model.examined import ContainerSeen
 from haop.operations import render
 from haop.operations.cluster import Cluster
-from haop.patroni import maintenance
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import ENV, STATE, Project
+from haop.project.audit import audited
 from haop.runtimes import os_user
 
 
@@ -106,7 +106,7 @@ def _render(project: Project) -> None:
 def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:
     if "etcd-full" in facts.finding_codes:
         title = "compact and defragment etcd, disarm its alarm"
-        yield Fix("etcd-full", title, lambda: maintenance.make_room(maintenance.members(project.spec), project.tls))
+        yield Fix("etcd-full", title, lambda: client.make_room(client.members(project.spec), project.tls))
 
 
 def _cluster(project: Project, facts: Facts) -> Iterator[Fix]:

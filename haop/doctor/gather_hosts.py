@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from haop.errors import HaopError
+from haop.etcd import client, https
 from haop.hosts import reach
 from haop.model import firewall
 from haop.model.admission import HOST
@@ -16,7 +17,6 @@ from haop.model.placing import ports_on
 from haop.model.service import State
 from haop.operations import disks
 from haop.operations.cluster import Cluster
-from haop.patroni import etcd, rest
 from haop.runtimes.hosts import HostsRuntime
 
 _SSH = 22
@@ -31,7 +31,7 @@ def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
 
     def ask(name: str) -> VoterSeen | Gap:
         try:
-            return etcd.examine(Endpoint(places.host(name).address, places.etcd_port), cluster.project.tls)
+            return client.examine(Endpoint(places.host(name).address, places.etcd_port), cluster.project.tls)
         except HaopError as problem:
             return Gap(f"etcd on {name}: {problem.message}")
 
@@ -49,7 +49,7 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
     for node in cluster.project.spec.nodes:
         address = places.host(cluster.project.spec.host_of(node.name)).address
         try:
-            answer = rest.ask(Endpoint(address, rest.port_of(node)), cluster.project.tls, "/config")
+            answer = https.ask(Endpoint(address, https.port_of(node)), cluster.project.tls, "/config")
         except HaopError as problem:
             reasons.append(problem.message)
         else:

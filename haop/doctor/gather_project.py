@@ -7,16 +7,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from haop import rights
 from haop.doctor.facts import GitSeen, ProjectSeen, StackSeen
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
 from haop.operations import discarded_wal, render
 from haop.operations.cluster import Cluster
-from haop.process import run
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
 from haop.runtimes import os_user
 from haop.sidecars.registry import KINDS
+from haop.system import privileges
+from haop.system.programs import run
 
 T = TypeVar("T")
 
@@ -96,7 +96,7 @@ def _writable(project: Project) -> Iterator[tuple[str, int]]:
     for path in decisive:
         with suppress(OSError):
             status = path.lstat()
-            if rights.others_write(status) and not stat.S_ISLNK(status.st_mode):
+            if privileges.others_write(status) and not stat.S_ISLNK(status.st_mode):
                 yield str(path if path == project.root else path.relative_to(project.root)), status.st_mode & 0o777
 
 

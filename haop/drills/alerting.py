@@ -6,9 +6,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import intent
-from haop.control.audit import audited
 from haop.drills.provocations import Provocation
 from haop.drills.verdict import Word
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary
@@ -16,9 +13,12 @@ from haop.model.notify import ADDRESSES
 from haop.monitoring import prometheus
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.project import intent
+from haop.project.audit import audited
 from haop.sidecars.monitoring import Monitoring
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 # From the fault, or its end, to the message: two intervals of Prometheus, and what Alertmanager waits.
 _SLACK_SECONDS = 45.0

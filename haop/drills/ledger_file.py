@@ -13,9 +13,9 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-from haop import state_file
 from haop.drills.ledger import Ledger, Lists, Log, Moment, Outcome, Page, Source, WriteTarget
 from haop.errors import HaopError
+from haop.system import state_file
 
 SCHEMA = "haop.drill.ledger/2"
 _PLAIN = (

@@ -6,13 +6,13 @@ from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager
 from functools import partial
 
-from haop.drills import threads
 from haop.drills.ledger import Ledger, Moment, Source
 from haop.errors import ConnectionFailed
 from haop.model.endpoint import Endpoint
 from haop.model.server import Role
 from haop.postgres import observe
 from haop.postgres.connection import Login, connected
+from haop.system import waiting
 
 PAUSE_SECONDS = 0.05
 _ABSENT_SECONDS = 0.2  # a server logs each connection that it refuses
@@ -33,7 +33,7 @@ class Observer:
 
     def watching(self) -> AbstractContextManager[None]:
         """Watch for as long as the context is open."""
-        return threads.running([partial(self._watch, name) for name in self._nodes], self._stop)
+        return waiting.running([partial(self._watch, name) for name in self._nodes], self._stop)
 
     def reaches(self, names: Collection[str]) -> bool:
         """Whether each of these nodes answered last time."""

@@ -6,7 +6,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Self
 
-from haop import rendering
 from haop.drills import summary
 from haop.drills.catalogue import drills
 from haop.drills.catalogue.base import Drill
@@ -17,7 +16,7 @@ from haop.drills.rows import Row, remarkable
 from haop.drills.series import Suite
 from haop.drills.verdict import Word
 from haop.model.text import shortened
-from haop.project import Project
+from haop.project import Project, rendering
 
 _SPAN_SECONDS, _MOST_SPANS = 0.05, 400
 _WIDTH, _HEIGHT = 720.0, 44.0

@@ -9,11 +9,11 @@ from contextlib import AbstractContextManager, suppress
 from functools import partial
 from urllib.parse import urlsplit
 
-from haop.drills import threads
 from haop.drills.ledger import Ledger, Page, WriteTarget
 from haop.errors import DeadlineExceeded, NoPrimary
 from haop.model.pages import PagesSpec
-from haop.waiting import wait_until
+from haop.system import waiting
+from haop.system.waiting import wait_until
 
 PACE_SECONDS = 0.02
 _SAMPLE_SECONDS = 0.25
@@ -37,7 +37,7 @@ class Pages:
             jobs.append(partial(self._request, "GET", self._spec.read))
         if self._spec.write:
             jobs.append(partial(self._request, "POST", self._spec.write))
-        return threads.running(jobs, self._stop)
+        return waiting.running(jobs, self._stop)
 
     def require(self) -> None:
         """Wait until the application serves its pages, before the fault.

@@ -6,9 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
-from haop.control import guard_hold
 from haop.errors import ConnectionFailed, Refused
-from haop.interrupts import defer_signals
 from haop.model.parameters import max_connections
 from haop.model.spec import Durability
 from haop.model.table import nearest
@@ -17,8 +15,10 @@ from haop.operations.cluster import Cluster
 from haop.postgres import breaking
 from haop.postgres.answers import Unanswered
 from haop.postgres.connection import connected, opened
+from haop.project import guard_hold
 from haop.sidecars.pooler import Pooler
-from haop.waiting import meanwhile
+from haop.system.programs import defer_signals
+from haop.system.waiting import meanwhile
 
 _DEADLOCKS = 12
 _LEFT_FREE = 0.03  # of the connections: the application still gets one

@@ -15,9 +15,9 @@ from haop.engines.base import SETTLED_SECONDS
 from haop.errors import DeadlineExceeded
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
-from haop.timings import scaled
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.timings import scaled
+from haop.system.waiting import wait_until
 
 STEADY_SECONDS = 60.0
 

@@ -7,8 +7,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from haop import __version__, state_file
-from haop.clock import SYSTEM_CLOCK
+from haop import __version__
 from haop.drills import ledger_file
 from haop.drills.application import Application, measure_pages
 from haop.drills.catalogue.base import Drill
@@ -21,6 +20,8 @@ from haop.drills.verdict import Verdict, judge
 from haop.model.objectives import Objectives
 from haop.model.server import Server, version
 from haop.operations.cluster import Cluster
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

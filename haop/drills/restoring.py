@@ -7,7 +7,6 @@ from haop.backup import choice
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.clock import SYSTEM_CLOCK
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.restoration import Restoration
 from haop.drills.stage import Stage
@@ -15,8 +14,9 @@ from haop.errors import HaopError
 from haop.model.confirming import ARCHIVE
 from haop.postgres import drilling, replication
 from haop.postgres.connection import connected
-from haop.progress import UNSEEN
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 
 _ARCHIVE_SECONDS = 60.0
 

@@ -7,10 +7,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold, guarding, intent
-from haop.control.audit import audited
+from haop.control import guarding
 from haop.drills import evidence, precautions, route
 from haop.drills.catalogue.base import Drill
 from haop.drills.expectation import expected
@@ -23,14 +20,18 @@ from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.verdict import ENOUGH_WRITES
 from haop.drills.workload import DEFAULT_LOAD, Workload
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
-from haop.interrupts import defer_signals
 from haop.model.objectives import Objectives
 from haop.operations import access, heal, status
 from haop.operations.cluster import Cluster
 from haop.postgres import drilling
-from haop.progress import Progress
-from haop.timings import scaled
-from haop.waiting import wait_until
+from haop.project import guard_hold, intent
+from haop.project.audit import audited
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.programs import defer_signals
+from haop.system.progress import Progress
+from haop.system.timings import scaled
+from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:
     from haop.model.server import Server

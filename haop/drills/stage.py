@@ -6,16 +6,17 @@ from contextlib import ExitStack
 from datetime import timedelta
 from typing import TypeVar
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.drills.ledger import Ledger, Moment, Source
 from haop.drills.network import Network
 from haop.drills.observer import AS_PRIMARY, Observer
 from haop.engines.base import REJOIN_SECONDS
 from haop.errors import DeadlineExceeded, HaopError
 from haop.operations.cluster import Cluster
-from haop.progress import UNSEEN
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 
 T = TypeVar("T")
 _LOOK_SECONDS = 0.05

@@ -15,7 +15,7 @@ from typing import Any
 
 import psycopg
 
-from haop.drills import threads, transactions
+from haop.drills import transactions
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
 from haop.drills.route import DIRECT, Route
 from haop.model.endpoint import Endpoint
@@ -23,6 +23,7 @@ from haop.model.lsn import Lsn
 from haop.postgres import drilling
 from haop.postgres.answers import reason
 from haop.postgres.connection import BoundedConnection, Login, open_connection
+from haop.system import waiting
 
 STATEMENT_SECONDS = 1.0
 _TRANSACTION_WRITERS = 2
@@ -104,7 +105,7 @@ class Workload:
         clients += [partial(self._repeat, log, reader, _Client.read) for log in self._ledger.readers]
         patient = partial(writer, most=_SCRIPT_SECONDS)
         clients += [partial(self._repeat, log, patient, self._run_script) for log in self._ledger.scripts]
-        with threads.running(clients, self._stop):
+        with waiting.running(clients, self._stop):
             try:
                 yield
             finally:

@@ -13,7 +13,7 @@ from haop.operations.cluster import Cluster
 from haop.runtimes.base import Repeatable
 from haop.runtimes.processes import port_holder
 from haop.sidecars.endpoint import PrimaryEndpoint, ReplicaEndpoint
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _HOLD_SECONDS = 10  # then clients go on, whatever has become of haop

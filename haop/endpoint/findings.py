@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
@@ -13,6 +12,7 @@ from haop.model.text import elapsed, one_line, shortened
 from haop.operations.cluster import Cluster
 from haop.runtimes.base import Repeatable
 from haop.sidecars.endpoint import PrimaryEndpoint
+from haop.system.clock import SYSTEM_CLOCK
 
 RESTART = "guard restart"  # in the audit trail
 _RECENT = timedelta(minutes=15)

@@ -14,7 +14,7 @@ from haop.model.server import Role
 from haop.model.service import Service
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.progress import Progress
+from haop.system.progress import Progress
 
 Plan_co = TypeVar("Plan_co", covariant=True)
 Result_co = TypeVar("Result_co", covariant=True)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 
-from haop.control import moved
 from haop.engines.observation import observe_cluster
 from haop.model.endpoint import Endpoint
 from haop.model.server import Role, Server
@@ -13,7 +12,7 @@ from haop.postgres import observe
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.sessions import Sessions
-from haop.project import Project, Secrets
+from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 
 

@@ -5,7 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
-from haop.clock import SYSTEM_CLOCK
 from haop.model.probe import NoAnswer
 from haop.model.server import Role, Server
 from haop.model.service import ServiceState, State
@@ -13,6 +12,7 @@ from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.postgres.answers import Unanswered
 from haop.runtimes.base import Runtime
+from haop.system.clock import SYSTEM_CLOCK
 
 
 def observe_cluster(

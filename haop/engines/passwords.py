@@ -4,8 +4,6 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 
-from haop import state_file
-from haop.control.audit import record
 from haop.engines.nodes import Nodes
 from haop.errors import ConnectionFailed
 from haop.model.refusing import FULL
@@ -13,6 +11,8 @@ from haop.model.status import Unreachable
 from haop.postgres import replication, roles
 from haop.postgres.connection import connected
 from haop.project import Project, Secrets
+from haop.project.audit import record
+from haop.system import state_file
 
 _KNOWN = "secrets/superuser_password"
 

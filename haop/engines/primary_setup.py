@@ -2,11 +2,11 @@
 
 from contextlib import AbstractContextManager
 
-from haop.control.audit import record
 from haop.engines.nodes import Nodes
 from haop.model.refusing import no_primary_error
 from haop.postgres import access, roles
 from haop.postgres.connection import BoundedConnection, connected
+from haop.project.audit import record
 
 
 def make_roles(nodes: Nodes, link: BoundedConnection) -> None:

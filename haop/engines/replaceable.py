@@ -3,7 +3,7 @@
 from typing import Protocol, runtime_checkable
 
 from haop.model.lsn import Lsn
-from haop.progress import Progress
+from haop.system.progress import Progress
 
 
 @runtime_checkable

@@ -3,14 +3,14 @@
 from collections.abc import Iterable
 from functools import partial
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.nodes import Nodes
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
 _ENDED = {State.STOPPED, State.ABSENT}

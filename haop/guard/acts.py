@@ -9,8 +9,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold, guarding, intent
+from haop.control import guarding
 from haop.engines.base import QUIET_SECONDS, Keeper
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard.decisions import FailOver
@@ -21,7 +20,9 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold, intent
 from haop.runtimes.data import KeepsData
+from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
 _FAILOVER = f"guard {FailOver.what}"  # in the audit trail, and in the record of an open operation

@@ -24,7 +24,7 @@ from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
 from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
-from haop.timings import scaled
+from haop.system.timings import scaled
 
 MISSES = 3
 HANG_SECONDS = 1.6

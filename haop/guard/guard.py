@@ -8,8 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from haop import process
-from haop.control import guard_environment, guard_hold, guarding, intent
+from haop.control import guard_environment, guarding
 from haop.control.guarding import GuardLock
 from haop.endpoint.supervision import Supervision
 from haop.guard.acts import Acts
@@ -37,8 +36,9 @@ from haop.model.notify import HEARTBEAT
 from haop.model.probe import NoAnswer
 from haop.model.service import State
 from haop.operations.cluster import Cluster
-from haop.project import CONFIG
+from haop.project import CONFIG, guard_hold, intent
 from haop.sidecars.monitoring import Monitoring
+from haop.system import programs
 
 _LOG = logging.getLogger(__name__)
 # Without news. Failures are news: a missed probe, an exit, a changed answer.
@@ -95,7 +95,7 @@ class Guard:
         """Metrics and messages, in a process of their own: nothing that they do or wait for can delay a failover."""
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
         environment = guard_environment.inherited()
-        for _ in process.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
+        for _ in programs.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
     def _is_in_charge(self) -> bool:

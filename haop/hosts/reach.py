@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 from haop.errors import CommandFailed, HaopError, HostSilent, Refused
 from haop.model.endpoint import Endpoint
 from haop.model.hosts import HostSpec
-from haop.process import attached, run
+from haop.system.programs import attached, run
 
 _SECONDS = 10.0
 _OPTIONS = (

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from haop.errors import CommandFailed
 from haop.model.hosts import HostSpec, is_address
-from haop.process import run
+from haop.system.programs import run
 
 _SECONDS = 10.0
 _ANY_PORT = 9  # nothing is sent

@@ -13,8 +13,6 @@ from datetime import datetime, timedelta
 
 import requests
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
 from haop.control import guarding
 from haop.errors import HaopError
 from haop.model import notices
@@ -24,7 +22,9 @@ from haop.model.notify import HEARTBEAT
 from haop.monitoring import sending
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.timings import scaled
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.timings import scaled
 
 _LOG = logging.getLogger(__name__)
 _PAUSE_SECONDS, _LOOK_SECONDS, _AGAIN_SECONDS = 1.0, 60.0, 30.0

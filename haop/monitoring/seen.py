@@ -12,8 +12,6 @@ from datetime import UTC, datetime
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold
 from haop.errors import HaopError
 from haop.model.examined import PlaceSeen
 from haop.model.health import assess, health
@@ -25,7 +23,9 @@ from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.postgres.answers import Unanswered
 from haop.postgres.vitals import Patient, Vitals
-from haop.timings import scaled
+from haop.project import guard_hold
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.timings import scaled
 
 _SELDOM_SECONDS, _STALE_SECONDS = 60.0, 300.0
 _FAILOVERS = {"failover": "operator", "guard failover": "guard"}  # actions of the audit trail

@@ -3,10 +3,10 @@
 import logging
 from collections.abc import Mapping, Sequence
 
-from haop import process
 from haop.errors import BadConfiguration, CommandFailed
 from haop.model.notices import Notice
 from haop.model.notify import ADDRESSES, EXAMPLES
+from haop.system import programs
 
 _PROGRAM = "exec://"
 _PROGRAM_SECONDS = 10
@@ -32,7 +32,7 @@ def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
     name = f"{url.partition(':')[0]} (address {number})"
     if url.startswith(f"{_PROGRAM}/"):
         try:
-            process.run((url.removeprefix(_PROGRAM), notice.title, notice.text), timeout=_PROGRAM_SECONDS)
+            programs.run((url.removeprefix(_PROGRAM), notice.title, notice.text), timeout=_PROGRAM_SECONDS)
         except CommandFailed:  # what it has printed may be a secret
             return name, False
         return name, True

@@ -12,11 +12,11 @@ from prometheus_client import CollectorRegistry, generate_latest, make_wsgi_app
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from haop import files
 from haop.monitoring import metrics
 from haop.monitoring.seen import Watcher
 from haop.operations.cluster import Cluster
 from haop.sidecars.monitoring import SOCKET, Monitoring
+from haop.system import files
 
 _HOST = "127.0.0.1"
 

@@ -9,11 +9,11 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
-from haop import certificates
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
 from haop.model.endpoint import Endpoint
 from haop.operations.cluster import Cluster
+from haop.project import certificates
 
 _SECONDS = 3.0
 _SSL_REQUEST = struct.pack("!ii", 8, 80877103)  # PostgreSQL's manual, "SSL Session Encryption"

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import chain
 
-from haop.control.audit import record
 from haop.errors import ConnectionFailed, NoPrimary
 from haop.model.checking import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
 from haop.model.hba import judge_rules
@@ -17,7 +16,8 @@ from haop.operations.status import Assessment
 from haop.postgres import privileges, proving, roles
 from haop.postgres.comparing import TableComparison
 from haop.postgres.connection import connected
-from haop.progress import Progress
+from haop.project.audit import record
+from haop.system.progress import Progress
 
 # A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).
 PATIENCE_SECONDS = 15.0

@@ -106,7 +106,7 @@ class Cluster:
         return {**common, **own}
 
     def _common(self) -> Mapping[str, str]:
-        from haop import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
         return rendering.stack(self.project.spec, self.places(), self.runtime.networks)
 
@@ -158,6 +158,6 @@ def _runtime(project: Project, secrets: Secrets) -> Runtime:
 
 
 def _certificate(folder: Path, name: str) -> tuple[str, str]:
-    from haop import certificates  # noqa: PLC0415 - takes 30 ms
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     return certificates.issue(folder, name)

@@ -9,7 +9,7 @@ from haop.model.settings import Restarts
 from haop.operations import restart as restarts
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.system.progress import Progress
 
 NEEDED = "restart-needed"
 

@@ -12,14 +12,14 @@ from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 
-from haop import pids, tailing
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.operations import dsn
 from haop.operations.cluster import Cluster
 from haop.operations.init_defaults import free_ports
-from haop.process import run, spawn
 from haop.sidecars.web import demo_folder
-from haop.waiting import wait_until
+from haop.system import files, pids
+from haop.system.programs import run, spawn
+from haop.system.waiting import wait_until
 
 _NEEDS = ("django", "gunicorn", "redis")
 _HOST, _FIRST_PORT = "127.0.0.1", 8000
@@ -185,5 +185,5 @@ def _log_end(log: Path) -> str:
     if not log.exists():
         return "empty"
     with log.open("rb") as file:
-        lines = [*islice(tailing.newest_first(file), 3)]
+        lines = [*islice(files.newest_first(file), 3)]
     return " / ".join(line.decode(errors="replace").strip() for line in reversed(lines)) or "empty"

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from haop.control.audit import audited
 from haop.errors import Refused
 from haop.model.table import nearest
 from haop.project import SALVAGE, STATE, Project
+from haop.project.audit import audited
 
 # `haop doctor` reports a larger folder. Each rewind leaves a few segments: this is enough for about 64 of them.
 LIMIT = 2**30

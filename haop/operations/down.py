@@ -2,15 +2,16 @@
 
 from collections.abc import Callable
 
-from haop.control import guard_hold, guarding, moved
-from haop.control.audit import audited
+from haop.control import guarding
 from haop.errors import Refused
 from haop.model import outside
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.project import guard_hold, moved
+from haop.project.audit import audited
 from haop.runtimes.base import Unattended
+from haop.system.progress import Progress
 
 
 def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[str], None]) -> tuple[str, ...]:

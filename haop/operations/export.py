@@ -3,12 +3,12 @@
 import math
 import re
 
-from haop import rendering
 from haop.errors import NoPrimary, Refused
 from haop.model.spec import Durability, node_image
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
+from haop.project import rendering
 
 _GIB = 2**30
 _LIBRARIES = "shared_preload_libraries"

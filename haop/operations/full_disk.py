@@ -6,13 +6,13 @@ from contextlib import contextmanager
 from datetime import datetime
 from itertools import compress
 
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
 from haop.postgres import room
 from haop.postgres.answers import DISK_FULL
+from haop.system.clock import SYSTEM_CLOCK
 
 _MESSAGE = "No space left on device"
 

@@ -1,10 +1,10 @@
 """Remove what an interrupted drill left: its table, its unfinished reports, its record."""
 
-from haop.control import intent
 from haop.errors import NoPrimary
 from haop.model.lsn import Lsn
 from haop.operations.cluster import Cluster
 from haop.postgres import drilling
+from haop.project import intent
 
 
 def withdraw(cluster: Cluster) -> None:

@@ -7,8 +7,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop import rendering
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import Refused
 from haop.hosts import reach
 from haop.model.hosts import HERE, HostSpec, HostsSpec, parse_hosts
@@ -19,10 +17,11 @@ from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.operations.init_defaults import choose_runtime, free_ports, new_endpoint, newest_image
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, STATE, Project, load
+from haop.project import CONFIG, STATE, Project, load, rendering
 from haop.runtimes.preflight import check_length
 from haop.sidecars.endpoint import endpoints
 from haop.sidecars.registry import KINDS
+from haop.system.clock import SYSTEM_CLOCK
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,10 +1,9 @@
 """`haop join`: take over a cluster over several hosts on another machine, from a copy of its project folder."""
 
-from haop import certificates
-from haop.control.audit import record
 from haop.engines import passwords
 from haop.errors import HaopError, Refused
-from haop.project import ENV, Project
+from haop.project import ENV, Project, certificates
+from haop.project.audit import record
 from haop.runtimes import shared_files
 from haop.runtimes.host_stack import HostStack
 from haop.runtimes.hosts import HostsRuntime

@@ -5,13 +5,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import groupby, islice, takewhile
 
-from haop.control import shared_events
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.hosts import WATCHER
 from haop.model.service import LogLine
 from haop.operations.cluster import Cluster
 from haop.postgres.log import LEVELS
-from haop.project import Event, Project
+from haop.project import Event, Project, audit
 from haop.runtimes.base import Unattended
 
 
@@ -56,7 +55,7 @@ def events(
     """
     more = _endings(project)
     try:
-        more += shared_events.of_others(project)
+        more += audit.of_others(project)
     except ConnectionFailed:
         warn("etcd does not answer: Patroni's failovers and the commands of other operators are missing")
     more = sorted((event for event in more if since is None or event.at >= since), key=_at)

@@ -10,9 +10,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop import rendering, state_file
-from haop.control import guard_hold, guarding, intent, moved
-from haop.control.audit import audited
+from haop.control import guarding
 from haop.engines.replaceable import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.hosts import sources
@@ -25,11 +23,13 @@ from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, name_from, places, specification, write_project
 from haop.postgres import examine, replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
-from haop.project import CONFIG, ENV, Project, load
+from haop.project import CONFIG, ENV, Project, guard_hold, intent, load, moved, rendering
+from haop.project.audit import audited
 from haop.runtimes.base import Remote
 from haop.runtimes.compose import ComposeRuntime
 from haop.runtimes.hosts import HostsRuntime
+from haop.system import state_file
+from haop.system.progress import Progress
 
 _IDENTITY = "CLUSTER_ID"
 _AUTHORITY = ("ca.key", "ca.crt")

@@ -11,10 +11,10 @@ from haop.model.spec import slot_of
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
 from haop.sidecars import registry
 from haop.sidecars.monitoring import Monitoring
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 
 def find(cluster: Cluster) -> Sequence[str]:

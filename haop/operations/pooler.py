@@ -18,7 +18,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres import pooling
 from haop.runtimes.base import Repeatable
 from haop.sidecars.pooler import poolers
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _READY_SECONDS = 10.0

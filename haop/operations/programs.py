@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
 from haop.project import Project, actor
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 _RECORD = "programs.json"
 _DUMP_BYTES = 2**24  # larger files are dumps: compared by size and time only, because reading them takes long

@@ -14,8 +14,8 @@ from haop.model import passfile, proof, session
 from haop.model.refusing import no_primary_error
 from haop.operations.cluster import Cluster
 from haop.postgres import privileges, proving
-from haop.process import hand_over
 from haop.runtimes.base import Enterable, Equipped
+from haop.system.programs import hand_over
 
 _CONNECT_SECONDS = "5"
 

@@ -4,14 +4,14 @@ from haop.backup import choice
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.clock import SYSTEM_CLOCK
-from haop.control.audit import audited
 from haop.engines.base import ignored
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
+from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 
 def plan(cluster: Cluster, node: str, *, from_backup: bool = False) -> str:

@@ -1,9 +1,9 @@
 """`haop rejoin NODE`: make a former primary, or a standby that cannot follow, a standby of the primary."""
 
-from haop.control.audit import audited
 from haop.engines.base import Note, Rejoining
 from haop.operations.cluster import Cluster
-from haop.progress import UNSEEN
+from haop.project.audit import audited
+from haop.system.progress import UNSEEN
 
 
 def plan(cluster: Cluster, node: str) -> Rejoining:

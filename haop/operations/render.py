@@ -8,12 +8,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import Refused
 from haop.operations.cluster import Cluster
 from haop.project import Project
 from haop.runtimes.base import Unattended
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 _MANIFEST = "rendered.json"
 

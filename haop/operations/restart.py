@@ -2,12 +2,12 @@
 
 from collections.abc import Collection, Sequence
 
-from haop.control.audit import audited
 from haop.errors import NoPrimary
 from haop.operations import planned_stop, render, status
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project.audit import audited
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _STREAMING_SECONDS = 60.0
 

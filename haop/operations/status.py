@@ -6,8 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from haop.backup import findings as backup_findings
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold, guarding, intent
+from haop.control import guarding
 from haop.endpoint import findings as endpoint_findings
 from haop.model import outside
 from haop.model.containers_health import assess_containers
@@ -19,7 +18,9 @@ from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
 from haop.operations import access, full_disk
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold, intent
 from haop.sidecars.monitoring import Monitoring
+from haop.system.clock import SYSTEM_CLOCK
 
 # Replication problems of the whole cluster. Those of a single node have the node's name.
 _CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}

@@ -4,7 +4,7 @@ from haop.engines.base import Note, Switch
 from haop.errors import NoPrimary
 from haop.operations import planned_stop, status
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.system.progress import Progress
 
 
 def plan(cluster: Cluster, to: str | None) -> Switch:

@@ -12,13 +12,13 @@ import sys
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from haop import rights, state_file
 from haop.control import guard_environment, guarding
 from haop.control.guarding import GuardProcess
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.process import run
 from haop.project import Project
-from haop.waiting import wait_until
+from haop.system import privileges, state_file
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 # Every user can read a unit, so only these are in it. The file beside it has all variables.
 _PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
@@ -39,9 +39,9 @@ def text(project: Project) -> str:
         raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
     if not str(project.root).isprintable():
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
-    from haop import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
+    from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-    owner, variables = rights.owner(project.root), _variables(project)
+    owner, variables = privileges.owner(project.root), _variables(project)
     values = {
         "mark": _mark(project),
         "cluster": project.spec.name,
@@ -124,7 +124,7 @@ def uninstall(project: Project) -> Path | None:
 
 def _variables(project: Project) -> dict[str, str]:
     variables = guard_environment.inherited()
-    if _system() and rights.owner(project.root):
+    if _system() and privileges.owner(project.root):
         variables = {name: value for name, value in variables.items() if name not in _OF_THE_LOGIN}
     printable = {name: value for name, value in variables.items() if f"{name}{value}".isprintable()}
     if wrong := next((name for name in _PUBLIC if name in variables and name not in printable), None):
@@ -167,14 +167,14 @@ def _needs_restart(project: Project) -> bool:
 
 def _end_other(project: Project) -> None:
     """Stop a guard that was started by `haop up` or by hand; as the owner of the folder if haop runs as root."""
-    if _system() and (owner := rights.owner(project.root)):
+    if _system() and (owner := privileges.owner(project.root)):
         run((sys.executable, "-P", "-m", "haop", "-C", str(project.root), "guard", "stop"), run_as=owner, cwd=Path("/"))
     else:
         guarding.stop(project)
 
 
 def _found(project: Project) -> GuardProcess | None:
-    owner = rights.owner(project.root) if _system() else None
+    owner = privileges.owner(project.root) if _system() else None
     with owner.files() if owner else nullcontext():
         return guarding.running_guard(project)
 

@@ -8,8 +8,7 @@ from typing import TypeAlias
 from haop.backup import folder as repository_folder
 from haop.backup.commands import keep_findings
 from haop.backup.recovery import discard_unplaced
-from haop.control import guard_hold, guarding, intent
-from haop.control.audit import audited
+from haop.control import guarding
 from haop.endpoint import control as endpoint
 from haop.engines.base import Distributed, ignored
 from haop.errors import HaopError, Refused
@@ -27,8 +26,10 @@ from haop.operations import (
     status,
 )
 from haop.operations.cluster import Cluster
-from haop.progress import Progress
+from haop.project import guard_hold, intent
+from haop.project.audit import audited
 from haop.runtimes.data import KeepsData
+from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
 Consent: TypeAlias = Callable[[Sequence[str]], bool]

@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from haop.errors import ConnectionFailed, DeadlineExceeded
+from haop.etcd import client, https
 from haop.model.endpoint import Endpoint
-from haop.patroni import etcd, rest
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _CHANGE_SECONDS = 60.0
 PEER = "haop.peer"  # haop's certificate for the peers' port. It names no address: etcd would compare that with haop's
@@ -41,7 +41,7 @@ def listed(members: Sequence[Endpoint], tls: Path) -> list[Member]:
     Raises:
         ConnectionFailed: none does.
     """
-    return _parsed(etcd.ask(members, tls, "cluster/member/list", {})["members"])
+    return _parsed(client.ask(members, tls, "cluster/member/list", {})["members"])
 
 
 def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
@@ -50,7 +50,7 @@ def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
     Raises:
         ConnectionFailed: it does not answer.
     """
-    answer = rest.ask(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
+    answer = https.ask(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
     if not isinstance(answer.body, list):
         raise ConnectionFailed(f"etcd on {member}: {answer.body}")
     return _parsed({**each, "ID": each["id"]} for each in answer.body)
@@ -89,7 +89,7 @@ def _change(
     def accepted() -> Mapping[str, Any] | None:
         nonlocal reason
         try:
-            return etcd.ask(members, tls, f"cluster/member/{what}", document)
+            return client.ask(members, tls, f"cluster/member/{what}", document)
         except ConnectionFailed as error:
             reason = error.message
             return {"done": True} if done and done in reason else None

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import ConnectionFailed, Refused
+from haop.etcd import client
 from haop.model.endpoint import Endpoint
-from haop.patroni import etcd
 
 _LEASE_SECONDS, _RENEWAL_SECONDS = 15, 4.0
 
@@ -86,7 +86,7 @@ class SharedLock:
             signal.raise_signal(signal.SIGINT)
 
     def _ask(self, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        return etcd.ask(self._members, self._tls, what, document)
+        return client.ask(self._members, self._tls, what, document)
 
 
 def _refusal(holder: Mapping[str, str]) -> Refused:

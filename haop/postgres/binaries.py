@@ -9,8 +9,8 @@ from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
 from haop.model.spec import POSTGRES_VERSIONS
-from haop.process import run
-from haop.rights import RunAs
+from haop.system.privileges import RunAs
+from haop.system.programs import run
 
 PROGRAMS = ("initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "postgres", "psql")
 # For hints; the package is that of the extra `local` in pyproject.toml.

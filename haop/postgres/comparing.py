@@ -17,7 +17,6 @@ from typing import Self
 import psycopg
 from psycopg.pq import TransactionStatus
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.checking import Answer, Contents, NotRead, Reading, TableName
 from haop.model.endpoint import Endpoint
@@ -27,7 +26,8 @@ from haop.postgres.answers import ANSWER_SECONDS, reason
 from haop.postgres.connection import BoundedConnection, Login, open_connection
 from haop.postgres.queries import query
 from haop.postgres.tables import Changed
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.waiting import wait_until
 
 # Enough for a table of hundreds of gigabytes; a server that stops responding also blocks the check this long.
 READ_SECONDS = 3600.0

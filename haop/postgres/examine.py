@@ -5,7 +5,6 @@ from typing import Any
 
 from psycopg.rows import dict_row
 
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import ConnectionFailed
 from haop.model.endpoint import Endpoint
 from haop.model.examined import ServerSeen
@@ -14,6 +13,7 @@ from haop.model.settings import Pending
 from haop.postgres import hba
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.postgres.queries import query
+from haop.system.clock import SYSTEM_CLOCK
 
 _SECONDS = 10.0
 

@@ -14,7 +14,7 @@ from haop.postgres import hba, replication
 from haop.postgres.answers import reason
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.postgres.queries import query
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 READ_ONLY = "25006"  # read_only_sql_transaction
 

@@ -5,9 +5,9 @@ from contextlib import suppress
 
 from psycopg import errors, sql
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.queries import query
+from haop.system.clock import SYSTEM_CLOCK, Clock
 
 # Prefix of the setting that keeps the previous value in postgresql.auto.conf until `put_back`; "" means no value.
 _BACKUP_PREFIX = "haop.before_"

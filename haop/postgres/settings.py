@@ -8,7 +8,7 @@ from haop.model.endpoint import Endpoint
 from haop.model.settings import Pending
 from haop.postgres.connection import Login, connected
 from haop.postgres.queries import query
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 15.0
 # An error without a file: a setting that needs a restart was removed from all files (guc-file.l); not a real error.

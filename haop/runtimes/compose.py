@@ -68,7 +68,7 @@ class ComposeRuntime:
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
         """compose.yaml and its scripts."""
-        from haop import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
 
         environment = {
             "PGDATA": str(self.stack.data),

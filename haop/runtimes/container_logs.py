@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
+from haop.etcd import client
 from haop.model.hosts import VOTER
 from haop.model.service import Ending, LogLine, Problem
-from haop.patroni import etcd_log
 from haop.postgres import log
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
 
 
 def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
-    return log.parse(map(etcd_log.as_postgres, lines) if name.startswith(VOTER) else lines, name)
+    return log.parse(map(client.as_postgres, lines) if name.startswith(VOTER) else lines, name)
 
 
 def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:

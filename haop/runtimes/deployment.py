@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 
-from haop import state_file
 from haop.model.hosts import HostSpec
 from haop.project import Project
+from haop.system import state_file
 
 _FILE = "hosts.json"
 

@@ -16,7 +16,7 @@ from haop.model.containers import layout
 from haop.model.derived import derived_password
 from haop.project import Project
 from haop.runtimes.host_stack import FILES, PATRONI, HostStack, on_each, packed
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
 

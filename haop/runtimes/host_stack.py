@@ -11,7 +11,6 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError, HostSilent, Refused
 from haop.hosts import reach, sources
 from haop.model import admission
@@ -20,6 +19,7 @@ from haop.model.service import Kind, Service
 from haop.model.spec import node_image
 from haop.project import ENV, Project
 from haop.runtimes import container_version, etcd_version, host_watchdog
+from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -75,7 +75,7 @@ class HostsRuntime(BreakableHosts):
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
         """A Compose file for each host, and the folders that images are built from."""
-        from haop import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
 
         return rendering.hosts(self._spec, self._by_host(services()))
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import IO, TYPE_CHECKING
 
-from haop.rights import RunAs
 from haop.runtimes import private_files
+from haop.system.privileges import RunAs
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers

@@ -15,14 +15,11 @@ from pathlib import Path, PurePosixPath
 
 import psutil
 
-from haop import pids
 from haop.errors import CommandFailed, DeadlineExceeded, Refused
 from haop.model.endpoint import Endpoint
 from haop.model.service import Exit, Kind, LogLine, Service, ServiceState, State
 from haop.model.spec import ClusterSpec
 from haop.postgres import binaries
-from haop.process import pieces, run, spawn
-from haop.rights import RunAs
 from haop.runtimes import (
     local_exits,
     log_files,
@@ -35,7 +32,10 @@ from haop.runtimes import (
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Step
 from haop.runtimes.local_data import LocalData
 from haop.runtimes.local_folders import LocalFolders
-from haop.waiting import wait_until
+from haop.system import pids
+from haop.system.privileges import RunAs
+from haop.system.programs import pieces, run, spawn
+from haop.system.waiting import wait_until
 
 _HOST = "127.0.0.1"
 _LOG_SECONDS = 2.0

@@ -6,9 +6,9 @@ from pathlib import Path, PurePosixPath
 import psutil
 
 from haop.errors import HaopError
-from haop.rights import RunAs
 from haop.runtimes import kept_wal, markers, processes, shared_memory, working_directory
 from haop.runtimes.local_folders import LocalFolders
+from haop.system.privileges import RunAs
 
 
 class LocalData:

@@ -14,10 +14,10 @@ from typing import Protocol
 
 import psutil
 
-from haop import pids
 from haop.model.service import ENDED, Exit
-from haop.rights import RunAs
 from haop.runtimes import processes
+from haop.system import pids
+from haop.system.privileges import RunAs
 
 _CHECK_SECONDS = 0.5
 _POLL_SECONDS = 0.05

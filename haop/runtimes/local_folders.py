@@ -14,13 +14,13 @@ from functools import cached_property
 from io import FileIO
 from pathlib import Path, PurePath
 
-from haop import files
 from haop.errors import HaopError, Refused
 from haop.model.service import Service
-from haop.rights import RunAs
 from haop.runtimes import log_files, markers, os_user, private_files, seal, shared_memory
-from haop.state_file import sync_folder
-from haop.waiting import wait_until
+from haop.system import files
+from haop.system.privileges import RunAs
+from haop.system.state_file import sync_folder
+from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 

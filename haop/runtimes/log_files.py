@@ -12,11 +12,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO
 
-from haop import tailing
 from haop.model.service import LogLine
 from haop.postgres import log
-from haop.rights import RunAs
 from haop.runtimes import private_files
+from haop.system import files as tailing
+from haop.system.privileges import RunAs
 
 _POLL_SECONDS = 0.2
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.project import Project
-from haop.rights import RunAs
+from haop.system.privileges import RunAs
 
 
 def choose(configured: str | None, existing: Path) -> RunAs:

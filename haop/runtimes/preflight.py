@@ -11,8 +11,8 @@ from haop.errors import CommandFailed, Refused
 from haop.model.spec import NodeSpec
 from haop.postgres.binaries import Installation
 from haop.postgres.log import complaints
-from haop.process import run
 from haop.runtimes import private_files, processes
+from haop.system.programs import run
 
 # PostgreSQL's MAXPGPATH is 1024, minus space for paths within a data directory.
 _MAX_PATH = 900

@@ -9,7 +9,7 @@ import stat
 from pathlib import Path
 
 from haop.errors import HaopError
-from haop.state_file import sync_folder
+from haop.system.state_file import sync_folder
 
 _NO_LINK = "haop does not follow links in this folder: the servers' user can change them; move the target here"
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import psutil
 
 from haop.errors import HaopError
-from haop.pids import HAS_PROC, alive, identity, paused
-from haop.rights import RunAs
 from haop.runtimes import private_files
 from haop.runtimes.working_directory import works_in
-from haop.waiting import wait_until
+from haop.system.pids import HAS_PROC, alive, identity, paused
+from haop.system.privileges import RunAs
+from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from haop import state_file
 from haop.errors import Refused
 from haop.project import ENV, STATE, Project
 from haop.runtimes.host_stack import FILES, HostStack, packed
+from haop.system import state_file
 
 BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
 TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"

@@ -4,8 +4,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import CommandFailed
-from haop.process import run
-from haop.rights import RunAs
+from haop.system.privileges import RunAs
+from haop.system.programs import run
 
 _SEGMENTS = Path("/proc/sysvipc/shm")  # Linux only
 

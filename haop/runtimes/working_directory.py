@@ -12,9 +12,9 @@ from pathlib import Path
 
 import psutil
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.errors import HaopError
-from haop.pids import HAS_PROC
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.pids import HAS_PROC
 
 SERVER = "postgres"  # the kernel's name of each server process, whatever its title
 

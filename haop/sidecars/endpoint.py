@@ -9,7 +9,7 @@ from haop.model.proxy import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME, REPLICA_NAME
 from haop.model.service import Service
 from haop.model.sidecar import Sidecar, Surroundings
 from haop.model.table import Table
-from haop.shipped import built, shipped
+from haop.system.resources import built, shipped
 
 INNER_PORT = 5432
 _USER = "65534"  # templates/endpoint/endpoint.sh.j2 has it, too

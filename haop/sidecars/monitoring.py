@@ -10,7 +10,7 @@ from haop.model.service import Service, Volume
 from haop.model.sidecar import Sidecar, Surroundings
 from haop.model.spec import NODES_AT_MOST
 from haop.model.table import Table
-from haop.shipped import built, shipped
+from haop.system.resources import built, shipped
 
 PORT = 9090
 # Further ports on its host's loopback, from its own on; compose/monitoring/monitor.py has them, too.

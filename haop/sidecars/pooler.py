@@ -10,7 +10,7 @@ from haop.model.derived import POOLER, derived_password
 from haop.model.service import Service
 from haop.model.sidecar import Sidecar, Surroundings
 from haop.model.table import SpecError, Table
-from haop.shipped import built, shipped
+from haop.system.resources import built, shipped
 
 PORT = 6432
 READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler.sh.j2 has it, too

@@ -14,9 +14,9 @@ from haop.model.pages import PagesSpec
 from haop.model.service import Service
 from haop.model.sidecar import Sidecar, Surroundings
 from haop.model.table import SpecError, Table
-from haop.shipped import shipped
 from haop.sidecars.pooler import PORT as POOLER_PORT
 from haop.sidecars.pooler import Pooler
+from haop.system.resources import shipped
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLACEHOLDER = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.applications.clients import MediaWiki, Miniflux, Synapse
 from tests.applications.writers import writing

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests.applications.clients import FAILURES
 
 WRITERS = 2

@@ -17,7 +17,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

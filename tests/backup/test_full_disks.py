@@ -11,7 +11,7 @@ from haop.errors import Refused
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
     await_archived,

@@ -12,7 +12,7 @@ import pytest
 from haop.backup.service import BackupService
 from haop.errors import HaopError
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take, write
 from tests.conftest import SEED

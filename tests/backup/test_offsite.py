@@ -22,7 +22,7 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.sidecars.offsite import Offsite
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import (

@@ -12,7 +12,7 @@ from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, position, restored, switch, take, write
 from tests.support import Quiet

@@ -11,7 +11,7 @@ from haop.backup.restore import Restoring, plan
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored, take, write
 from tests.conftest import Haop, only_local

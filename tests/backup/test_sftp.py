@@ -11,7 +11,7 @@ import pytest
 from haop.errors import BadConfiguration
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, rows, take, write
 from tests.backup.test_offsite import copied, docker_bridge, lose_the_machine

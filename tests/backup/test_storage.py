@@ -9,7 +9,7 @@ from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
 from haop.errors import Refused
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, compressed, content, moment, repository, restored, rows, switch, take, write
 

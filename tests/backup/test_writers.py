@@ -8,7 +8,7 @@ import pytest
 from haop.backup.choice import Target
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
     archived,

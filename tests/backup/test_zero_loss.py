@@ -17,7 +17,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take, write
 from tests.conftest import SEED, Haop, only_local

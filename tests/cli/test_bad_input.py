@@ -21,7 +21,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres.binaries import Installation, installation
 from haop.project import load
 from haop.runtimes import preflight
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.disks import unmount

@@ -24,11 +24,10 @@ import haop as package
 from haop.cli import healing
 from haop.cli.app import app
 from haop.cli.cluster import consent
-from haop.control import intent
 from haop.model.spec import ClusterSpec
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login
-from haop.project import load
+from haop.project import intent, load
 from haop.sidecars.registry import KINDS
 from haop.sidecars.web import Web
 from tests import support

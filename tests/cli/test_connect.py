@@ -24,7 +24,7 @@ import pytest
 from haop.operations.cluster import Cluster
 from haop.postgres.binaries import installation
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 

@@ -16,7 +16,7 @@ import pytest
 
 from haop.operations import demo_web
 from haop.runtimes.processes import port_holder
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 

@@ -29,10 +29,10 @@ from haop.errors import HaopError
 from haop.model.spec import ClusterSpec
 from haop.operations import psql
 from haop.postgres import binaries
-from haop.runtimes import priority
 from haop.runtimes.compose import ComposeRuntime
 from haop.runtimes.local import LocalRuntime
 from haop.sidecars.registry import KINDS
+from haop.system import priority
 from tests.conftest import RUNTIMES, SEED
 
 CODES = {0, 1, 2, 3, 4, 5, 130}

@@ -13,8 +13,8 @@ from typing import Any
 import psutil
 import pytest
 
-from haop.control import guard_hold, lock
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold, locks
 from tests import support
 from tests.conftest import Haop
 
@@ -23,7 +23,7 @@ WORKS = """
 import sys
 from pathlib import Path
 from haop.control import lock
-from haop.process import spawn
+from haop.system.programs import spawn
 from haop.project import load
 
 project = load(Path(sys.argv[1]))
@@ -111,20 +111,20 @@ def test_the_lock_of_a_haop_that_was_killed_is_gone_and_its_servers_do_not_keep_
         assert haop("-C", "shop", "down").code == 2
         other.kill()
         other.wait()
-        left = lock._read(shop.project.state / "lock")
+        left = locks._read(shop.project.state / "lock")
         assert left
         assert left.pid == other.pid
         assert haop("-C", "shop", "down").code == 0
 
 
 def test_one_process_may_open_it_again_and_keeps_it_until_the_first_is_done(shop: Cluster) -> None:
-    with lock.held(shop.project, "demo"):
-        with lock.held(shop.project, "up"):
+    with locks.held(shop.project, "demo"):
+        with locks.held(shop.project, "up"):
             pass
-        found = lock._read(shop.project.state / "lock")
+        found = locks._read(shop.project.state / "lock")
         assert found
         assert (found.command, found.pid) == ("demo", os.getpid())
-    assert lock._read(shop.project.state / "lock") is None
+    assert locks._read(shop.project.state / "lock") is None
 
 
 def test_of_many_at_once_one_at_a_time_works(shop: Cluster) -> None:

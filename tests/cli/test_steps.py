@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 
 from haop.cli.steps import Steps
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 pytestmark = pytest.mark.quick
 

@@ -15,7 +15,7 @@ from haop.operations import up as operation
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

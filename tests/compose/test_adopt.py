@@ -15,7 +15,7 @@ from psycopg import conninfo
 
 from haop.docker import foreign
 from haop.model import adoption
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import ask, docker, loaded
 from tests.conftest import REQUIRED, Haop

@@ -10,7 +10,7 @@ import psycopg
 
 from haop.docker import application
 from haop.errors import HaopError
-from haop.process import run
+from haop.system.programs import run
 from tests import support
 from tests.compose.stacks import ask, docker, loaded
 from tests.compose.test_adopt import require_image

@@ -3,7 +3,7 @@
 import pytest
 
 from haop.backup.choice import Target
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, restored, take, with_repository, write
 from tests.compose import stacks

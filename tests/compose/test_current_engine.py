@@ -12,7 +12,7 @@ import pytest
 
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.model.hosts import ETCD_VERSION
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.hosts import lab

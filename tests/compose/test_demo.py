@@ -9,7 +9,7 @@ from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.operations import render
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import require_compose

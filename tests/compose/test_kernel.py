@@ -20,7 +20,7 @@ from haop.operations import failover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.runtimes.compose import ComposeRuntime
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
 

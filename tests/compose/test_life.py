@@ -24,7 +24,7 @@ from haop.model.status import Reachable
 from haop.operations.cluster import Cluster
 from haop.operations.render import refresh
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import endless_up, support
 from tests.compose import stacks
 from tests.conftest import SOAK, Haop

@@ -5,7 +5,7 @@ import pytest
 from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_bad_input import edit
 from tests.compose import stacks

@@ -21,7 +21,7 @@ from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.postgres.answers import first_response
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import Haop, wheel

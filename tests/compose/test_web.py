@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import Haop

@@ -5,12 +5,13 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.model.health import Health
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests.django.serving import Answer, Served
 
 PACE_SECONDS = 0.02

@@ -18,7 +18,7 @@ from psycopg_pool import ConnectionPool
 
 from haop.django.connection import ClusterConnection
 from haop.django.postgresql.base import _close_pool
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 
 def await_closed(pool):

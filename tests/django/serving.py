@@ -21,7 +21,7 @@ import psycopg
 
 from haop.errors import HaopError
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 REPOSITORY = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.django.serving import REPOSITORY, served, urls
 from tests.django.test_contract import python

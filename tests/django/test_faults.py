@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from haop.control import guard_hold
 from haop.operations import switchover
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import make_whole
 from tests.django.load import clients

@@ -19,8 +19,8 @@ from hypothesis import strategies as some
 
 from haop.engines.base import ignored
 from haop.operations.cluster import Cluster
-from haop.progress import UNSEEN
-from haop.waiting import wait_until
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
 from tests.django.conftest import make_whole

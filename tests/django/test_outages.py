@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import make_whole
 from tests.django.serving import served

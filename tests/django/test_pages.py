@@ -12,9 +12,9 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 
-from haop.control import guard_hold
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
 from tests import support
 from tests.browser import SIZES, chromium
 from tests.django.serving import REPOSITORY, Served, served, urls

@@ -13,7 +13,7 @@ from urllib.parse import quote
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
 from tests.django.conftest import make_whole

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from haop.control import intent
 from haop.drills import pages as page_clients
 from haop.drills import past
 from haop.drills.catalogue import find
@@ -16,7 +15,7 @@ from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
 from haop.errors import NoPrimary
 from haop.operations.cluster import Cluster
-from haop.project import load
+from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop
 from tests.django.conftest import TABLE

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from haop import pids
-from haop.control import intent
 from haop.drills.catalogue import drills, find, require_known
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
@@ -18,7 +16,9 @@ from haop.model.objectives import Objectives
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.project import intent
 from haop.runtimes import processes
+from haop.system import pids
 from tests import support
 from tests.backup.support import archived, take, write
 from tests.conftest import only_local

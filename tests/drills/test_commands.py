@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from haop.control import intent
 from haop.drills import precautions
 from haop.operations.cluster import Cluster
-from haop.project import load
+from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop
 

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from haop.control import intent
 from haop.drills import ledger_file, past
 from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
@@ -23,7 +22,8 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.discarded_wal import segments
 from haop.postgres import drilling
-from haop.waiting import wait_until
+from haop.project import intent
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import MAJORS, RUNTIMES, only_local, require
 from tests.schemas import validated

@@ -18,7 +18,6 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
-from haop.control import intent
 from haop.drills import past
 from haop.drills.catalogue import drills, find
 from haop.drills.run import DrillRun
@@ -27,8 +26,9 @@ from haop.model.service import Problem, State
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.process import run
-from haop.waiting import wait_until
+from haop.project import intent
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, only_local
 from tests.failure_points import Timer, interrupt
@@ -37,7 +37,7 @@ from tests.support import Quiet
 CONTENT = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders"
 SCHEMA = "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'"
 _RUN = "haop.drills.run.DrillRun"
-LAST = "before haop.control.intent.clear"
+LAST = "before haop.project.intent.clear"
 # The drill, and where it is killed.
 POINTS = {
     "table_created": ("kill", f"before {_RUN}.warm_up"),

@@ -12,7 +12,6 @@ import pytest
 from rich.console import Console
 
 from haop.cli import drill_report
-from haop.control import intent
 from haop.drills import export, past, repeat, series
 from haop.drills.application import Application
 from haop.drills.catalogue import find
@@ -23,6 +22,7 @@ from haop.drills.run import DrillRun
 from haop.drills.verdict import Verdict, Word
 from haop.errors import NoPrimary
 from haop.operations.cluster import Cluster
+from haop.project import intent
 from tests import support
 from tests.conftest import Haop
 from tests.schemas import validated

@@ -12,7 +12,7 @@ from haop.drills.rows import kinds, remarkable
 from haop.drills.transactions import lists_of
 from haop.drills.workload import Workload
 from haop.postgres import drilling
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 pytestmark = pytest.mark.quick

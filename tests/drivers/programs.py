@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
 

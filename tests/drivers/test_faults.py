@@ -9,7 +9,7 @@ import pytest
 
 from haop.endpoint import addresses
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 from tests.drivers.programs import DRIVERS, Client, Driver, client, lost, prepare, require_drivers

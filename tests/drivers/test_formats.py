@@ -8,11 +8,10 @@ from urllib.parse import quote
 
 import pytest
 
-from haop import certificates
 from haop.model.dsn import UNPREPARED
 from haop.operations.cluster import Cluster
 from haop.operations.dsn import ROUTES
-from haop.project import load
+from haop.project import certificates, load
 from tests import support
 from tests.conftest import MAJORS, Haop, require
 from tests.drivers.programs import DRIVERS, READ, Client, Driver, client, lost, prepare, require_drivers

@@ -14,14 +14,13 @@ import psutil
 import psycopg
 import pytest
 
-from haop.control import guard_hold
 from haop.endpoint.addresses import address
 from haop.model.service import State
 from haop.operations import rebuild, status, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.project import load
-from haop.waiting import wait_until
+from haop.project import guard_hold, load
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose, only_local

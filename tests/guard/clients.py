@@ -11,7 +11,7 @@ import psycopg
 
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 PROBE = "haop test"  # it writes to standbys on purpose, which `haop status` reports of any other name

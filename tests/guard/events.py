@@ -1,7 +1,7 @@
 """What the guard has recorded."""
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 
 def events(cluster: Cluster, action: str) -> list[str]:

@@ -7,13 +7,14 @@ from collections.abc import Callable
 
 import pytest
 
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.errors import ConnectionFailed
 from haop.model.service import Service, State
 from haop.operations import rebuild
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold
 from haop.runtimes.base import Partitionable
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose, only_local
@@ -189,7 +190,7 @@ def test_a_paused_guard_does_nothing_until_the_pause_is_over(shop: Cluster) -> N
 
 def test_a_wall_clock_that_jumps_changes_nothing(shop: Cluster) -> None:
     """The guard measures with a clock that nobody sets: a pause alone has to do with the wall's."""
-    from haop.clock import Moment, moment
+    from haop.system.clock import Moment, moment
 
     made, now = guard_hold.pause(shop.project, 60, "a test"), moment()
     assert (

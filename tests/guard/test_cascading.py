@@ -9,7 +9,7 @@ from haop.control import guarding
 from haop.operations import rejoin
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

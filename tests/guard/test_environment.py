@@ -15,7 +15,7 @@ from haop.control import guarding
 from haop.operations import status
 from haop.operations.up import watch
 from haop.postgres.binaries import installation
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests.conftest import only_compose, only_local
 from tests.support import Quiet
 

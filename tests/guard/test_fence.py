@@ -1,9 +1,9 @@
 """The guard holds fences: what serves the data of a fenced node is ended, paused or not."""
 
-from haop.control import guard_hold
 from haop.operations import failover
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.events import await_event
 

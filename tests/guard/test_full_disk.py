@@ -7,7 +7,7 @@ from haop.control import guarding
 from haop.errors import HaopError
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.disks import clear, fill, fill_folder, no_disks, small_disks, small_project
 from tests.guard.clients import clients

@@ -5,7 +5,7 @@ from haop.drills.run import DrillRun
 from haop.drills.stage import Stage
 from haop.drills.verdict import Word
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests.support import Quiet
 
 

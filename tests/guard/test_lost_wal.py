@@ -10,7 +10,7 @@ from haop.errors import HaopError
 from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.test_cascading import leave_without_wal, names, replayed, start_inconsistent, three_nodes, unwatched
 from tests.postgres.agreement import assert_all_agree

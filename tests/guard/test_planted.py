@@ -4,7 +4,7 @@ from pathlib import Path
 
 from haop.control import guarding
 from haop.operations import unit
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 # What the guard imports, from the standard library and beside it; and a file that Python runs at each start.

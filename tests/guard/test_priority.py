@@ -14,8 +14,8 @@ import pytest
 from haop.control import guarding
 from haop.guard.guard import Guard
 from haop.operations.cluster import Cluster
-from haop.runtimes import priority
-from haop.waiting import wait_until
+from haop.system import priority
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
 from tests.guard.conftest import await_primary, await_whole

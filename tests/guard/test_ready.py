@@ -1,7 +1,7 @@
 """The session that the guard keeps for a failover."""
 
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.conftest import await_primary
 

@@ -13,7 +13,7 @@ from haop.django.outages import ConnectionDenied
 from haop.model.health import Health
 from haop.operations import status
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 from tests.guard.conftest import await_primary, await_whole

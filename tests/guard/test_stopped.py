@@ -6,11 +6,11 @@ import time
 import psutil
 import pytest
 
-from haop import pids
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.runtimes import processes
-from haop.waiting import wait_until
+from haop.system import pids
+from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.conftest import await_primary, await_watching
 from tests.guard.events import await_event

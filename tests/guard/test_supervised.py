@@ -14,8 +14,7 @@ from typing import Any
 
 import pytest
 
-from haop import pids
-from haop.control import guarding, intent
+from haop.control import guarding
 from haop.errors import HaopError
 from haop.guard.acts import Acts
 from haop.guard.decide import decide
@@ -28,7 +27,9 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres.probing import ProbeConnection, try_connect
-from haop.waiting import wait_until
+from haop.project import intent
+from haop.system import pids
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
 from tests.guard.clients import clients

@@ -22,7 +22,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.probing import ProbeConnection
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
 from tests.guard.clients import clients

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from haop.control import guard_hold, guarding, intent
+from haop.control import guarding
 from haop.errors import NoPrimary
 from haop.model.service import Problem, Service, State
 from haop.operations import restart
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold, intent
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose

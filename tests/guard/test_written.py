@@ -3,11 +3,12 @@
 import os
 import signal
 
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.guard.events import await_event, events

@@ -13,7 +13,7 @@ import struct
 import sys
 from pathlib import Path
 
-from haop.process import run
+from haop.system.programs import run
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 1, 0x1000  # linux/if_tun.h
 TABLE = "100"

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from haop.process import run
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 _HERE = Path(__file__).parent
 _SSH = Path("/etc/ssh/ssh_config.d")

@@ -16,9 +16,9 @@ import psycopg
 
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.operations.cluster import Cluster
-from haop.process import run
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_hosts
 from tests.hosts.lab import Host, hosts

@@ -15,9 +15,9 @@ from psycopg.conninfo import make_conninfo
 from haop.operations import moving
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes
-from haop.process import run
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 

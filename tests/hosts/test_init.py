@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.process import run
+from haop.system.programs import run
 from tests.conftest import Haop, require_compose
 
 

@@ -8,8 +8,8 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.progress import UNSEEN
-from haop.waiting import wait_until
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
 from tests.findings import assert_outcome

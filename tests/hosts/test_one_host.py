@@ -16,18 +16,17 @@ from typing import Any
 import psycopg
 import pytest
 
-from haop.clock import moment
-from haop.control import guard_hold
 from haop.engines.patroni.engine import PatroniEngine
+from haop.etcd import https
 from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.patroni import rest
-from haop.process import run
-from haop.project import actor, load
-from haop.waiting import wait_until
+from haop.project import actor, guard_hold, load
+from haop.system.clock import moment
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.hosts.support import examined
@@ -264,7 +263,7 @@ def test_doctor_finds_what_somebody_has_changed_in_patroni_and_up_sets_it_again(
 def test_who_has_no_certificate_is_refused(shop: Cluster) -> None:
     places = shop.project.spec.places
     assert places
-    ports = [places.etcd_port, places.etcd_port + 1, *(rest.port_of(node) for node in shop.project.spec.nodes)]
+    ports = [places.etcd_port, places.etcd_port + 1, *(https.port_of(node) for node in shop.project.spec.nodes)]
     stranger = ssl.create_default_context(cafile=str(shop.project.state / "tls" / "ca.crt"))
     for port in ports:
         link = http.client.HTTPSConnection("127.0.0.1", port, context=stranger, timeout=5)

@@ -19,7 +19,7 @@ from haop.engines.patroni.services import PROXY_IMAGE
 from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import with_repository
 from tests.conftest import require_hosts

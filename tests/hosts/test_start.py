@@ -7,7 +7,7 @@ import pytest
 from haop.engines.base import ignored
 from haop.engines.patroni.survey import survey
 from haop.operations import failover
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 

@@ -14,17 +14,16 @@ import pytest
 import yaml
 from psycopg.conninfo import make_conninfo
 
-from haop.control import intent
 from haop.engines.base import ignored
+from haop.etcd import client
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.patroni import etcd
-from haop.process import run
-from haop.project import load
-from haop.waiting import wait_until
+from haop.project import intent, load
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take, with_repository, write
 from tests.conftest import Haop
@@ -159,7 +158,7 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
 @pytest.mark.core("three-hosts")
 def test_a_full_etcd_is_named_and_doctor_clears_it(site):
     cluster = site.cluster
-    ask = partial(etcd.ask, cluster.engine.voters(), cluster.project.tls)
+    ask = partial(client.ask, cluster.engine.voters(), cluster.project.tls)
     member = ask("maintenance/status", {})["header"]["member_id"]
     ask("maintenance/alarm", {"action": "ACTIVATE", "memberID": member, "alarm": "NOSPACE"})
     assert site.findings()["etcd-full"]["hint"] == "haop doctor --fix"

@@ -14,16 +14,16 @@ import pytest
 from haop.engines.patroni import shared_settings
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import ConnectionFailed, HostSilent
+from haop.etcd import client
 from haop.hosts import reach
 from haop.model.containers import layout
 from haop.model.finding import Severity
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.patroni import etcd
-from haop.process import run
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_hosts
 from tests.hosts.lab import hosts
@@ -92,7 +92,7 @@ def lines(done):
 
 
 def ask_etcd(cluster, what, **document):
-    return etcd.ask(cluster.engine.voters(), cluster.project.tls, what, document)
+    return client.ask(cluster.engine.voters(), cluster.project.tls, what, document)
 
 
 def await_primary(cluster):
@@ -112,7 +112,7 @@ def edited(cluster, old, new):
 
 
 def etcd_sizes(cluster):
-    asked = (etcd.ask([member], cluster.project.tls, "maintenance/status", {}) for member in cluster.engine.voters())
+    asked = (client.ask([member], cluster.project.tls, "maintenance/status", {}) for member in cluster.engine.voters())
     return [int(each["dbSize"]) for each in asked]
 
 
@@ -167,7 +167,7 @@ def test_a_watcher_defragments_etcd(shop, docker):
 
     def is_freed():
         ask_etcd(shop, "kv/put", key=b64encode(b"/garbage").decode())  # pages become free with later commits
-        asked = (etcd.ask([each], shop.project.tls, "maintenance/status", {}) for each in shop.engine.voters())
+        asked = (client.ask([each], shop.project.tls, "maintenance/status", {}) for each in shop.engine.voters())
         return all(int(each["dbSizeInUse"]) < 4 * MB for each in asked)
 
     wait_until(is_freed, deadline=30, pause=0.2, waiting_for="the compaction on every member")

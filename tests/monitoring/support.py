@@ -19,7 +19,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.runtimes.processes import port_holder
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED, require_compose
 from tests.monitoring.receiver import Receiver

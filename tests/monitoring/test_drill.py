@@ -10,7 +10,7 @@ from haop.control import guarding
 from haop.monitoring import prometheus
 from haop.operations.cluster import Cluster
 from haop.sidecars.monitoring import Monitoring
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver

@@ -18,7 +18,7 @@ from haop.monitoring.metrics import METRICS
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take
 from tests.conftest import require

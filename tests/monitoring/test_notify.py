@@ -13,7 +13,7 @@ from haop.monitoring import sending
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.guard.conftest import await_primary, await_watching

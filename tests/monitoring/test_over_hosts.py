@@ -11,7 +11,7 @@ from haop.errors import DeadlineExceeded
 from haop.monitoring import prometheus
 from haop.monitoring.dashboard import LINES
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take
 from tests.conftest import Haop, require_compose

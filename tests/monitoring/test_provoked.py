@@ -8,16 +8,16 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from haop.control import guard_hold
-from haop.control.audit import record
 from haop.drills import provocations
 from haop.errors import HaopError
 from haop.monitoring import prometheus
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold
+from haop.project.audit import record
 from haop.runtimes.host_stack import packed
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import Monitoring
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take
 from tests.conftest import require_compose

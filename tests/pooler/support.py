@@ -13,7 +13,7 @@ import pytest
 from haop.operations import dsn, pooler
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import REQUIRED

@@ -11,7 +11,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from haop.errors import HaopError
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
 from tests.pooler.support import answers, await_writes, clients, connect, pooled, through, version

@@ -7,12 +7,13 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from haop import pids
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.project import guard_hold
 from haop.sidecars.pooler import Pooler
-from haop.waiting import wait_until
+from haop.system import pids
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, Haop, only_local
 from tests.failure_points import Timer, suspended

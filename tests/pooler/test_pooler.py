@@ -18,7 +18,7 @@ from haop.operations.up import up
 from haop.postgres import pooling
 from haop.project import load
 from haop.sidecars.pooler import Pooler
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.pooler.support import await_writes, clients, connect, pooled, through

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from haop.cli.app import app
 from haop.errors import DeadlineExceeded
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 COMMANDS = (("status",), ("check",), ("doctor",), ("guard", "status"))
 

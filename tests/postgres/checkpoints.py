@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 
 # No checkpoint starts by itself, and none keeps more than one old segment.

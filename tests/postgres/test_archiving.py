@@ -8,7 +8,7 @@ import pytest
 from haop.model import health
 from haop.operations import check, restart, status, switchover
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet

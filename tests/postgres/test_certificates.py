@@ -11,11 +11,11 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
-from haop import certificates
 from haop.errors import HaopError
 from haop.model.health import Health
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
+from haop.project import certificates
 from tests import support
 from tests.conftest import require
 from tests.support import Quiet

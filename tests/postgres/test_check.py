@@ -24,7 +24,7 @@ from haop.postgres import tables
 from haop.postgres.binaries import installation
 from haop.postgres.connection import connected
 from haop.postgres.queries import query
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local, require
 from tests.support import Quiet

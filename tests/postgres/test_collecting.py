@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from haop.engines.streaming import discarded_wal
-from haop.process import run
+from haop.system.programs import run
 from tests import support
 
 _SEGMENTS = 4

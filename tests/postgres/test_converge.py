@@ -30,7 +30,7 @@ from haop.operations.status import Assessment
 from haop.postgres import drilling
 from haop.postgres.connection import Login
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose, only_local, require

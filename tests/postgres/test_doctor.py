@@ -23,7 +23,7 @@ from haop.operations import rejoin
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import Haop, only_local

@@ -16,7 +16,7 @@ from haop.operations.check import check
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.runtimes import working_directory
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet

@@ -12,16 +12,14 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from haop import certificates
-from haop.control import intent
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.operations import failover, rejoin, render, restart, status
 from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.project import load
-from haop.waiting import wait_until
+from haop.project import certificates, intent, load
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_local, require, wheel
 from tests.postgres.agreement import assert_all_agree

@@ -12,7 +12,6 @@ from typing import Any
 import psycopg
 import pytest
 
-from haop.clock import SystemClock
 from haop.engines import verifying
 from haop.engines.salvaged import Salvage
 from haop.engines.streaming import candidate, members
@@ -26,9 +25,10 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replay
 from haop.postgres.connection import connected
-from haop.progress import UNSEEN
 from haop.runtimes.data import Data
-from haop.waiting import wait_until
+from haop.system.clock import SystemClock
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.postgres.test_salvage import KILLED, ROWS, damage, diverge, paid

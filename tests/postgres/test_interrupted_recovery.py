@@ -10,7 +10,7 @@ from haop.model.server import Role
 from haop.operations import failover, rejoin, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

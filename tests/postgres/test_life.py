@@ -23,7 +23,7 @@ from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.runtimes.local import LocalRuntime
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import endless_up, support
 from tests.conftest import only_local
 from tests.support import Quiet

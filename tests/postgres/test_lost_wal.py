@@ -12,7 +12,7 @@ from haop.model.service import State
 from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.soak.damage import damage
 from tests.soak.judging import told

@@ -18,8 +18,8 @@ from haop.model.service import State
 from haop.operations import failover, rejoin, restart
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.process import run
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 from tests.support import Quiet

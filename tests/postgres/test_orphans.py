@@ -17,8 +17,8 @@ import psycopg
 import pytest
 
 from haop.operations.cluster import Cluster
-from haop.rights import RunAs
-from haop.waiting import wait_until
+from haop.system.privileges import RunAs
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_local
 

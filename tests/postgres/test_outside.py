@@ -12,9 +12,9 @@ from haop.operations import failover, rebuild, status
 from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.process import run
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_compose, only_local
 from tests.postgres.agreement import assert_all_agree

@@ -16,7 +16,7 @@ from haop.model.service import State
 from haop.operations import rebuild, rejoin
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
 from tests.support import Quiet

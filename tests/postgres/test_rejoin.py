@@ -13,8 +13,8 @@ from haop.model.service import State
 from haop.operations import failover, rejoin, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.progress import UNSEEN
-from haop.waiting import wait_until
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_local
 from tests.support import Quiet

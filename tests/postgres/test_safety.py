@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.control import intent
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
@@ -17,9 +16,9 @@ from haop.operations import failover, rejoin, render, restart, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.progress import UNSEEN
-from haop.project import load
-from haop.waiting import wait_until
+from haop.project import intent, load
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 

@@ -25,7 +25,7 @@ from haop.postgres import replay, replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 
@@ -340,7 +340,7 @@ from haop.engines.streaming.engine import StreamingEngine
 from haop.operations import failover
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 def die(*_, **__):
     os.kill(os.getpid(), signal.SIGKILL)

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import intent
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
@@ -19,9 +18,10 @@ from haop.operations import status, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import control, drilling
-from haop.process import run
+from haop.project import intent
 from haop.runtimes.local import LocalRuntime
-from haop.waiting import wait_until
+from haop.system.programs import run
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_local
 from tests.support import Quiet

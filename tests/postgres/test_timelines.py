@@ -9,7 +9,7 @@ from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
 from tests.postgres.test_salvage import HIDE, SHOW

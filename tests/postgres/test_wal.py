@@ -18,8 +18,8 @@ from haop.model.lsn import Lsn
 from haop.postgres import control
 from haop.postgres.crc import crc32c
 from haop.postgres.wal import Layout, UnreadableWalError, Wal
-from haop.process import run
 from haop.runtimes import os_user
+from haop.system.programs import run
 from tests import support
 
 SEGMENT, PAGE = 2**20, 8192

@@ -30,7 +30,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres.binaries import PROGRAMS, installation
 from haop.project import load
 from haop.runtimes import processes, working_directory
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
 from tests.findings import assert_succeeded
@@ -70,7 +70,7 @@ class Impostor:
 @pytest.mark.quick
 def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
     """A program of the servers' user would give commands to root's shell."""
-    program = "from haop.process import run, watch; a = ('sh', '-c', 'true </dev/tty'); {}(a{})"
+    program = "from haop.system.programs import run, watch; a = ('sh', '-c', 'true </dev/tty'); {}(a{})"
     for name, more in (("run", ""), ("watch", ", print")):
         child, terminal = pty.fork()
         if not child:
@@ -88,7 +88,7 @@ def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
 def test_ctrl_c_ends_what_haop_runs(folder: Path) -> None:
     """It has no terminal of its own, and may have begun something else."""
     script = f"trap 'echo cleaned > {folder}/told; exit' INT; sleep 300 & echo $! > {folder}/pid; wait"
-    program = f"from haop.process import run; run(('sh', '-c', {script!r}))"
+    program = f"from haop.system.programs import run; run(('sh', '-c', {script!r}))"
     with subprocess.Popen((sys.executable, "-c", program), stderr=subprocess.DEVNULL) as haop:
         wait_until(lambda: (folder / "pid").exists() and (folder / "pid").read_text(), deadline=20, waiting_for="it")
         haop.send_signal(signal.SIGINT)

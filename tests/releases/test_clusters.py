@@ -10,7 +10,7 @@ import pytest
 
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import ask, docker
 from tests.monitoring.receiver import Receiver

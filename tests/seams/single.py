@@ -6,7 +6,6 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any, NoReturn
 
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import ConnectionFailed, Refused
 from haop.model.containers import layout
 from haop.model.endpoint import Endpoint
@@ -19,10 +18,11 @@ from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.postgres import observe
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import connected
-from haop.progress import Progress
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 
 class Single:

@@ -18,7 +18,7 @@ from haop.model.lsn import Lsn
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.disks import small_disks
 from tests.soak import healing, judging

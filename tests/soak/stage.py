@@ -19,7 +19,7 @@ from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Partitionable
 from haop.runtimes.local import LocalRuntime
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.disks import clear, fill

@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from haop.errors import CommandFailed
-from haop.process import attached
-from haop.waiting import wait_until
+from haop.system.programs import attached
+from haop.system.waiting import wait_until
 
 PROGRAM = "echo $$ > {0}/pid; echo ready; exec sleep 1000"
 
@@ -28,7 +28,7 @@ def test_it_runs_while_the_context_is_open(tmp_path: Path) -> None:
 
 def test_it_ends_with_who_started_it_also_if_that_is_killed(tmp_path: Path) -> None:
     code = (
-        "import sys, time; from haop.process import attached\n"
+        "import sys, time; from haop.system.programs import attached\n"
         "with attached(('sh', '-c', sys.argv[1]), environment={}, ready='ready'): print(flush=True); time.sleep(1000)"
     )
     argv = (sys.executable, "-c", code, PROGRAM.format(tmp_path))

@@ -12,7 +12,6 @@ import pytest
 from rich.console import Console
 
 from haop.cli import doctor_report
-from haop.clock import SYSTEM_CLOCK
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.examination import REGISTRY, judge
@@ -32,6 +31,7 @@ from haop.project import Project, Secrets
 from haop.sidecars.backup import Archive
 from haop.sidecars.redis import Redis
 from haop.sidecars.web import Passwords, Web
+from haop.system.clock import SYSTEM_CLOCK
 from tests.observed import cluster, finding_codes, haop_toml, primary, slot, standby, unreachable
 
 GB, MB = 2**30, 2**20

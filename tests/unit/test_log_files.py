@@ -10,8 +10,8 @@ import pytest
 
 from haop.errors import HaopError
 from haop.model.service import LogLine
-from haop.rights import RunAs
 from haop.runtimes import log_files, private_files
+from haop.system.privileges import RunAs
 from tests.support import bytes_read
 
 ME = RunAs("me", os.geteuid(), os.getegid())

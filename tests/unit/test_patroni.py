@@ -4,10 +4,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from haop.control.shared_events import promotions
 from haop.engines.choosing import choose
 from haop.engines.patroni.candidates import is_worth_waiting, ready
 from haop.project import Event
+from haop.project.audit import promotions
 from tests.observed import cluster, primary, standby, stopped
 
 WHOLE = cluster(primary("db1"), standby("db2"), standby("db3"))

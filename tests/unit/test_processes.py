@@ -7,8 +7,8 @@ import psutil
 import pytest
 
 from haop.errors import HaopError
-from haop.rights import RunAs
 from haop.runtimes import processes, working_directory
+from haop.system.privileges import RunAs
 from tests.clock import FakeClock
 
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from haop.shipped import shipped
+from haop.system.resources import shipped
 
 STAMP = "2026/01/31 12:00:00"
 

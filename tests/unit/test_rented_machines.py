@@ -5,13 +5,13 @@ import tomllib
 
 import pytest
 
-from haop import rendering
 from haop.errors import Refused
 from haop.hosts.sources import is_direct
 from haop.model import admission, firewall
 from haop.model.admission import Entry
 from haop.model.spec import ClusterSpec
 from haop.operations.initialise import Wishes, specification
+from haop.project import rendering
 from haop.runtimes.container_version import obstacle
 from haop.runtimes.etcd_version import require_not_older
 from tests.unit.test_hosts import changed, document

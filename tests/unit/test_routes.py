@@ -15,7 +15,7 @@ from haop.django import watch
 from haop.django.outages import ConnectionDenied, RouteDown
 from haop.django.routes import PREFER_STANDBY, READ_WRITE, ROUTES, Down, Route, Watcher
 from haop.django.signals import database_state_changed
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 HOSTS = (("db1", "5432"), ("db2", "5432"))
 PRIMARY, STANDBY, GONE, FULL, LOCKED, HUNG = "primary", "standby", "gone", "full", "locked", "hung"

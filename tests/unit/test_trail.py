@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from haop import trail
 from haop.model.spec import ClusterSpec
 from haop.operations import logs
-from haop.project import Project
+from haop.project import Project, event_log
 from tests.support import bytes_read
 
 _START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -36,7 +35,7 @@ def test_what_is_asked_for_is_all_that_is_read(tmp_path: Path) -> None:
     project = _project(tmp_path)
     project.state.mkdir()
     count = 200_000
-    with (project.state / trail.NAME).open("w") as file:
+    with (project.state / event_log.NAME).open("w") as file:
         file.writelines(_line(number, "guard sync" if number % 10 == 0 else "up") for number in range(count))
         file.write('{"at": "2026-')  # a crash cut it short
     before = bytes_read()
@@ -51,7 +50,7 @@ def test_what_is_asked_for_is_all_that_is_read(tmp_path: Path) -> None:
 
 
 def test_the_trail_is_bounded_and_failovers_stay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "LIMIT", 20_000)
+    monkeypatch.setattr(event_log, "LIMIT", 20_000)
     project = _project(tmp_path)
     for number in range(2000):
         action = (
@@ -68,9 +67,9 @@ def test_the_trail_is_bounded_and_failovers_stay(tmp_path: Path, monkeypatch: py
 
 
 def test_a_rotation_that_died_in_the_middle_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "LIMIT", 1000)
+    monkeypatch.setattr(event_log, "LIMIT", 1000)
     project = _project(tmp_path)
-    kept, last = (project.state / f"{trail.NAME}.{number}" for number in (2, 1))
+    kept, last = (project.state / f"{event_log.NAME}.{number}" for number in (2, 1))
     project.state.mkdir()
     for file in (kept, last):  # what matters of the last is kept already; it was to be replaced next
         file.write_text(_line(1, "failover"))
@@ -82,7 +81,7 @@ def test_a_rotation_that_died_in_the_middle_is_repeated(tmp_path: Path, monkeypa
 
 
 def test_who_writes_at_once_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "LIMIT", 5000)
+    monkeypatch.setattr(event_log, "LIMIT", 5000)
     project = _project(tmp_path)
 
     def write(writer: int) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 from tests.clock import FakeClock
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from haop.shipped import shipped
+from haop.system.resources import shipped
 
 
 @pytest.fixture

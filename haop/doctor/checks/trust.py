@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
-from haop.clock import SYSTEM_CLOCK
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
 from haop.operations import pooler
+from haop.system.clock import SYSTEM_CLOCK
 
 _CODE = "The files in a project's folder decide what haop runs, and as which user."
 _SAFE_POOLER = (1, 26, 1)

@@ -1,11 +1,12 @@
 """The endpoint dies."""
 
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import State
 from haop.operations.cluster import Cluster
+from haop.project import guard_hold
 from haop.sidecars.endpoint import PrimaryEndpoint
 
 _NAME = PrimaryEndpoint.name

@@ -2,12 +2,13 @@
 
 import signal
 
-from haop import pids
-from haop.control import guard_hold, guarding
+from haop.control import guarding
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
 from haop.operations.cluster import Cluster
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system import pids
+from haop.system.waiting import wait_until
 
 
 class GuardKilled(Drill):

@@ -1,11 +1,11 @@
 """A restart of all nodes, one after the other."""
 
-from haop.control import guard_hold
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.operations import planned_stop
-from haop.progress import UNSEEN
+from haop.project import guard_hold
+from haop.system.progress import UNSEEN
 
 
 class RollingRestart(Drill):

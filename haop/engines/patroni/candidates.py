@@ -10,7 +10,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _READY_SECONDS = 20.0  # a start of Patroni and of its server, and two of its loops
 

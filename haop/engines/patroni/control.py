@@ -6,21 +6,20 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import moved
 from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError
+from haop.etcd import https
+from haop.etcd.https import Answer
 from haop.model.endpoint import Endpoint
 from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus
-from haop.patroni import rest
-from haop.patroni.rest import Answer
 from haop.patroni.shared_lock import SharedLock
-from haop.project import actor
+from haop.project import actor, moved
 from haop.runtimes.hosts import HostsRuntime
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _CHANGE_SECONDS = 60.0
 
@@ -38,7 +37,7 @@ class PatroniNodes(Nodes):
 
     def services(self, *, new: bool = False) -> Mapping[str, Service]:
         """The members of etcd, then the nodes; with `new`, as they start when there is no database yet."""
-        from haop import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
+        from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         tls = self.project.tls
         certificates.authority(tls, self.spec.name)
@@ -84,8 +83,8 @@ class PatroniNodes(Nodes):
         Raises:
             ConnectionFailed: it does not answer.
         """
-        place = Endpoint(self.runtime.endpoint(node).host, rest.port_of(self.spec.node(node)))
-        return rest.ask(place, self.project.tls, path, method=method, **more)
+        place = Endpoint(self.runtime.endpoint(node).host, https.port_of(self.spec.node(node)))
+        return https.ask(place, self.project.tls, path, method=method, **more)
 
     def request(self, node: str, path: str, document: Mapping[str, Any] | None = None, method: str = "POST") -> None:
         """Ask for a change. That it was accepted does not tell that it is done: wait for what is observed.

@@ -7,9 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold
-from haop.control.audit import record
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS
 from haop.engines.patroni import (
@@ -24,14 +21,17 @@ from haop.engines.patroni import (
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.etcd import client
 from haop.model.refusing import FULL, no_primary_error, remedy
 from haop.model.service import Kind, Service, State
 from haop.model.status import ClusterStatus, Unreachable
-from haop.patroni import etcd
 from haop.postgres import settings
-from haop.progress import Progress
+from haop.project import guard_hold
+from haop.project.audit import record
 from haop.sidecars import registry
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _REFUSED_SECONDS = 15.0
 _STALE_SECONDS = 5.0  # a standby that refuses haop for longer does not get the new passwords by replication
@@ -107,7 +107,7 @@ class Converging:
                     nodes.runtime.stop(name)
                     record(nodes.project, "stop removed node", f"on {stray.stack.host.address}", node=stray.service)
                     if stray.service in stored.read(nodes).misplaced(nodes.spec):  # or it stays until its lease ends
-                        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{stray.service}"))
+                        client.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{stray.service}"))
 
     def _complete_down(self) -> None:
         """Stop a primary that a killed `haop down` may have told to stop just before."""

@@ -6,11 +6,12 @@ from contextlib import suppress
 from haop.engines.patroni import stored, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostSilent
+from haop.etcd import client
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Unreachable
-from haop.patroni import etcd, etcd_members
+from haop.patroni import etcd_members
 from haop.runtimes import shared_files
 
 _SECONDS = 1.0
@@ -30,10 +31,10 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     # A host that is known to be silent has cost its deadline already.
     gone = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
     places = (place for place in nodes.voters() if place.host not in gone)
-    if not (place := next((each for each in places if etcd.votes(each, nodes.project.tls, _SECONDS)), None)):
+    if not (place := next((each for each in places if client.votes(each, nodes.project.tls, _SECONDS)), None)):
         return
     with suppress(ConnectionFailed):
-        keys = stored.Stored(etcd.below([place], nodes.project.tls, nodes.key()))
+        keys = stored.Stored(client.below([place], nodes.project.tls, nodes.key()))
         for name, address in keys.misplaced(nodes.spec).items():
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
         found = {member.url: member for member in etcd_members.listed([place], nodes.project.tls)}

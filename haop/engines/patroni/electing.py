@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
-from haop.control.audit import record
 from haop.engines.patroni import first_node, init_scripts, stored
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
@@ -16,13 +15,14 @@ from haop.engines.patroni.first_node import Data
 from haop.engines.patroni.stored import Stored
 from haop.engines.patroni.survey import Survey, survey
 from haop.errors import DeadlineExceeded, NoPrimary, Refused
+from haop.etcd import client
 from haop.model.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
-from haop.patroni import etcd
-from haop.progress import Progress
+from haop.project.audit import record
 from haop.runtimes import deployment
 from haop.sidecars import registry
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 LEADER_SECONDS = 300.0
 _FIRST_SECONDS = 30.0  # for a node whose data another one has, too
@@ -95,7 +95,7 @@ class Election:
             is_known = leader in names and leader not in keys.misplaced(nodes.spec)
             return is_known and nodes.runtime.state(leader).state in {State.STOPPED, State.ABSENT}
 
-        return not etcd.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), has_ended)
+        return not client.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), has_ended)
 
     def _create(self, held: Survey) -> None:
         """Have the first node create the database, if the cluster never had one."""
@@ -116,7 +116,7 @@ class Election:
             )
         name = held.blank[0]
         nodes.runtime.stop(name)
-        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key("initialize"))  # empty, if a first start was killed
+        client.delete(nodes.voters(), nodes.project.tls, nodes.key("initialize"))  # empty, if a first start was killed
         nodes.hosts.write_files(nodes.services(new=True)[name])
         try:
             with self._progress.step(f"start {name}, with a new database"):
@@ -156,7 +156,7 @@ class Election:
             raise Refused(problem, hint=f"{again}to go on with {name} and lose such writes: haop up --accept-loss")
         if problem:
             lost = dict.fromkeys({*given_up, *unread, *removed, *ahead})
-            etcd.write(nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP), lost)
+            client.write(nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP), lost)
         self._introduce(keys, found[name])
         is_spare = sum(data.position == found[name].position for data in able.values()) > 1
         # `--accept-loss` that was given for another reason does not give up a node that is only slow.
@@ -174,11 +174,11 @@ class Election:
         """Tell an etcd that has lost its data, or knows another database, which one this cluster has."""
         members, tls, key = self._nodes.voters(), self._nodes.project.tls, self._nodes.key
         if "config" not in keys.keys:
-            etcd.write(members, tls, key("config"), dynamic(self._nodes.spec))
+            client.write(members, tls, key("config"), dynamic(self._nodes.spec))
         if keys.system != data.system:
             for name in _FORGOTTEN:
-                etcd.delete(members, tls, key(name))
-            etcd.put(members, tls, key("initialize"), data.system)
+                client.delete(members, tls, key(name))
+            client.put(members, tls, key("initialize"), data.system)
 
     def _lead(self, name: str, data: Data, accepted: str | None, seconds: float, *, may_skip: bool) -> None:
         """Start a node with the leader's key: Patroni then promotes it without a race."""
@@ -187,7 +187,7 @@ class Election:
         def leads() -> str | None:
             nonlocal claimed_at
             if time.monotonic() - claimed_at > 1:  # Patroni gives the key up if its server does not start
-                etcd.claim(nodes.voters(), nodes.project.tls, nodes.key("leader"), name, _KEY_SECONDS)
+                client.claim(nodes.voters(), nodes.project.tls, nodes.key("leader"), name, _KEY_SECONDS)
                 claimed_at = time.monotonic()
             return self._primary_while_running(name)
 
@@ -229,5 +229,5 @@ def removed_nodes(nodes: PatroniNodes) -> list[str]:
 def take_back(nodes: PatroniNodes, streaming: Collection[str]) -> None:
     """Nodes whose data were given up count again once they stream."""
     members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP)
-    if given_up := etcd.read(members, tls, key):
-        etcd.write(members, tls, key, {name: None for name in given_up if name not in streaming})
+    if given_up := client.read(members, tls, key):
+        client.write(members, tls, key, {name: None for name in given_up if name not in streaming})

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
-from haop.control.audit import record
 from haop.engines import verifying
 from haop.engines.base import Note, ignored
 from haop.engines.patroni import (
@@ -26,7 +25,8 @@ from haop.model.lsn import Lsn
 from haop.model.service import Service
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.progress import UNSEEN, Progress
+from haop.project.audit import record
+from haop.system.progress import UNSEEN, Progress
 
 _WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that may start before etcd does, or end it
 

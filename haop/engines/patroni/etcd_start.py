@@ -4,16 +4,17 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 
-from haop.control.audit import record
 from haop.engines.patroni import electing, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
+from haop.etcd import client
 from haop.model.hosts import VOTER
 from haop.model.service import Service, State
-from haop.patroni import etcd, etcd_members
+from haop.patroni import etcd_members
 from haop.patroni.etcd_members import Member
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project.audit import record
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _LIST_SECONDS = 10.0
 _GIVE_UP = "start them; if they are lost for good: haop failover --accept-loss"
@@ -59,7 +60,7 @@ def _is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
 
 def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence[Member]]:
     """The members that each of these knows. One that was expelled does not answer."""
-    from haop import certificates  # noqa: PLC0415 - takes 30 ms
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     certificates.issue_nameless(nodes.project.tls, etcd_members.PEER)
     lists: dict[str, Sequence[Member]] = {}
@@ -102,7 +103,7 @@ def _recover(
     go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
     # This member may have missed the last promotion: without these keys the next primary is chosen by the data alone.
     for key in ("status", electing.GIVEN_UP):
-        etcd.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
+        client.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
     record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
 
 

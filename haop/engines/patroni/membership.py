@@ -2,15 +2,16 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from haop.control.audit import audited
 from haop.engines.patroni import voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import Refused
+from haop.etcd import client
 from haop.model.hosts import VOTER
 from haop.model.service import Service, State
-from haop.patroni import etcd, etcd_members
+from haop.patroni import etcd_members
 from haop.patroni.etcd_members import Member
-from haop.progress import Progress
+from haop.project.audit import audited
+from haop.system.progress import Progress
 
 
 def changes(
@@ -72,7 +73,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
     blank = [name for name in wanted if name not in silent and not voting.has_data(nodes, name)]
     steps = changes(members, wanted, blank=blank, silent=silent, alive=())
     if steps:  # liveness changes only the order, and asking a dead member takes seconds
-        alive = [member for member in members if etcd.votes(member.endpoint, tls)]
+        alive = [member for member in members if client.votes(member.endpoint, tls)]
         steps = changes(members, wanted, blank=blank, silent=silent, alive=alive)
     for step in steps:
         if isinstance(step, str):

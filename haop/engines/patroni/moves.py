@@ -4,7 +4,6 @@ from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
 
-from haop.control.audit import audited
 from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
 from haop.engines.patroni import candidates, stored, surviving
 from haop.engines.patroni.control import PatroniNodes
@@ -14,8 +13,9 @@ from haop.engines.patroni.survey import survey
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.service import State
 from haop.model.status import Reachable
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project.audit import audited
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _MOVE_SECONDS = 90.0
 

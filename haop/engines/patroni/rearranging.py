@@ -11,19 +11,19 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any
 
-from haop.control.audit import audited
 from haop.engines.base import Note, Switch
 from haop.engines.patroni import shared_settings, shutdown, stored, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.moves import await_primary
 from haop.engines.patroni.stored import Stored
 from haop.errors import ConnectionFailed, HostSilent, Refused
+from haop.etcd import client
 from haop.model.hosts import VOTER
 from haop.model.service import State
-from haop.patroni import etcd
-from haop.progress import Progress
+from haop.project.audit import audited
 from haop.runtimes import deployment
 from haop.runtimes.host_stack import FILES
+from haop.system.progress import Progress
 
 _HOSTS = "hosts"  # the key of the deployment in etcd, for other operators
 _CONNECT_SECONDS = 5.0
@@ -170,4 +170,4 @@ def record(nodes: PatroniNodes, *, forget_silent: bool) -> None:
         nodes.hosts.strays.forget_silent_hosts()
     known = deployment.Deployment(deployment.read(nodes.project).hosts, has_database=True)
     deployment.write(nodes.project, known)
-    etcd.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), known.to_json())
+    client.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), known.to_json())

@@ -5,8 +5,6 @@ Until then it is what Patroni calls a standby cluster: its leader replicates fro
 
 from pathlib import PurePosixPath
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import moved
 from haop.engines.patroni import shared_settings
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
@@ -20,8 +18,10 @@ from haop.model.service import Kind
 from haop.model.status import ClusterStatus
 from haop.postgres import control, replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project import moved
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _CLONE_SECONDS = 24 * 3600.0
 _LAST_BYTES_SECONDS, _TAKE_OVER_SECONDS, _STALLED_SECONDS = 60.0, 60.0, 60.0

@@ -11,8 +11,8 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.service import State
 from haop.model.settings import Restarts
 from haop.postgres import settings
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _BUSY_SECONDS = 20.0
 

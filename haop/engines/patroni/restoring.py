@@ -7,17 +7,17 @@ down in etcd first: whoever starts the cluster next completes it before a node s
 import shlex
 from pathlib import PurePosixPath
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.patroni import electing
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
 from haop.engines.patroni.survey import run_beside
 from haop.errors import HaopError
+from haop.etcd import client
 from haop.model.containers import layout
 from haop.model.service import State
-from haop.patroni import etcd
 from haop.postgres import control
 from haop.runtimes.base import RESTORED
+from haop.system.clock import SYSTEM_CLOCK
 
 _REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
 # The clone of a node that is gone needs its space. A client of Docker does not wait long for silence.
@@ -35,7 +35,7 @@ def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]
     aside = f"{data}.before-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}"
     system = control.parse(nodes.hosts.containers(node).read(node, restored) or b"").system
     plan = {"node": node, "primary": primary, "aside": aside, "system": system}
-    etcd.write(nodes.voters(), nodes.project.tls, nodes.key("restoring"), plan)
+    client.write(nodes.voters(), nodes.project.tls, nodes.key("restoring"), plan)
     complete(nodes)
     return primary, aside
 
@@ -47,7 +47,7 @@ def complete(nodes: PatroniNodes) -> None:
         HaopError: a node may still be running, or its host does not answer.
     """
     runtime, members, tls = nodes.runtime, nodes.voters(), nodes.project.tls
-    if not (plan := etcd.read(members, tls, nodes.key("restoring"))):
+    if not (plan := client.read(members, tls, nodes.key("restoring"))):
         return
     primary, keep = plan["primary"], f'if [ ! -d "{plan["aside"]}" ]; then mv "$PGDATA" "{plan["aside"]}"; fi'
     order = sorted((node.name for node in nodes.spec.nodes), key=lambda name: name == primary)
@@ -63,12 +63,12 @@ def complete(nodes: PatroniNodes) -> None:
             script += f"; {_record_settings(nodes)}"
         run_beside(nodes, name, f"{script}; {_DELETE}")
     # No node makes a new cluster, and who has these data becomes the primary.
-    etcd.put(members, tls, nodes.key("initialize"), plan["system"])
-    if etcd.read(members, tls, nodes.key("config")) is None:
-        etcd.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
-    etcd.write(members, tls, nodes.key(electing.GIVEN_UP), dict.fromkeys(electing.removed_nodes(nodes)))
+    client.put(members, tls, nodes.key("initialize"), plan["system"])
+    if client.read(members, tls, nodes.key("config")) is None:
+        client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
+    client.write(members, tls, nodes.key(electing.GIVEN_UP), dict.fromkeys(electing.removed_nodes(nodes)))
     for name in (*_REMEMBERED, "restoring"):
-        etcd.delete(members, tls, nodes.key(name))
+        client.delete(members, tls, nodes.key(name))
 
 
 def _record_settings(nodes: PatroniNodes) -> str:

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop import certificates, rendering
 from haop.engines.patroni.dynamic import dynamic, standby_of
+from haop.etcd import https
 from haop.model import admission, passfile
 from haop.model.containers import layout
 from haop.model.derived import METRICS, derived_password
@@ -17,13 +17,12 @@ from haop.model.hosts import ETCD_VERSION, PROXY, SOCKET, VOTER, WATCHDOG, WATCH
 from haop.model.proxy import EVERY_ADDRESS, WAIT_SECONDS
 from haop.model.service import Kind, Service, Volume
 from haop.model.spec import ClusterSpec, Durability, NodeSpec, node_image
-from haop.patroni import rest
 from haop.postgres import queries
-from haop.project import Secrets
+from haop.project import Secrets, certificates, rendering
 from haop.runtimes.host_init_scripts import FAILURE
-from haop.shipped import shipped
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import GATHERED, Monitoring
+from haop.system.resources import shipped
 
 _ETCD = "gcr.io/etcd-development/etcd"
 ETCD_IMAGE = f"{_ETCD}:v{ETCD_VERSION}"
@@ -218,7 +217,7 @@ def _metrics(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
         settings |= {
             "port": monitoring.port + GATHERED,
             "secret": derived_password(secrets.postgres_password, METRICS),
-            "rest": {node.name: f"https://{places[node.name]}:{rest.port_of(node)}" for node in spec.nodes},
+            "rest": {node.name: f"https://{places[node.name]}:{https.port_of(node)}" for node in spec.nodes},
             "watchers": {name: f"{WATCHER}{spec.host_of(name)}" for name in measured},
             "sync": spec.durability is Durability.SYNC,
         }
@@ -236,7 +235,7 @@ def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
             "name": node.name,
             "address": spec.places.host(spec.host_of(node.name)).address,
             "port": node.port,
-            "rest": rest.port_of(node),
+            "rest": https.port_of(node),
         }
         for node in spec.nodes
     ]
@@ -272,8 +271,8 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secret
             "dateformat": "%Y-%m-%d %H:%M:%S",
         },
         "restapi": {
-            "listen": f"{place.bound}:{rest.port_of(node)}",
-            "connect_address": f"{place.address}:{rest.port_of(node)}",
+            "listen": f"{place.bound}:{https.port_of(node)}",
+            "connect_address": f"{place.address}:{https.port_of(node)}",
             "cafile": str(_FILES / "ca.crt"),
             "verify_client": "required",
             **own,

@@ -4,14 +4,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from haop.control.audit import record
 from haop.engines.patroni import strictness, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.dynamic import dynamic
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
-from haop.patroni import etcd
+from haop.etcd import client
 from haop.postgres import settings
-from haop.waiting import wait_until
+from haop.project.audit import record
+from haop.system.waiting import wait_until
 
 _LOOPS_SECONDS = 15.0  # two of Patroni's loops, and some
 
@@ -22,7 +22,7 @@ def read(nodes: PatroniNodes) -> dict[str, Any] | None:
     Raises:
         ConnectionFailed: etcd has no majority.
     """
-    return etcd.read(nodes.voters(), nodes.project.tls, nodes.key("config"))
+    return client.read(nodes.voters(), nodes.project.tls, nodes.key("config"))
 
 
 def change(nodes: PatroniNodes, changes: Mapping[str, Any]) -> None:
@@ -31,7 +31,7 @@ def change(nodes: PatroniNodes, changes: Mapping[str, Any]) -> None:
     Raises:
         ConnectionFailed: etcd has no majority.
     """
-    etcd.write(nodes.voters(), nodes.project.tls, nodes.key("config"), {**(read(nodes) or {}), **changes})
+    client.write(nodes.voters(), nodes.project.tls, nodes.key("config"), {**(read(nodes) or {}), **changes})
 
 
 def require_unsealed(nodes: PatroniNodes) -> None:

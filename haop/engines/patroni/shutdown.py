@@ -10,7 +10,7 @@ from contextlib import suppress
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError
 from haop.model.service import State
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _SETTINGS = "patroni.yml"
 # A client of Docker does not wait long for silence.

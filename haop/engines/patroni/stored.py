@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.first_node import Memory
+from haop.etcd import client
 from haop.model.spec import ClusterSpec
-from haop.patroni import etcd
 
 _MEMBERS = "members/"
 
@@ -67,4 +67,4 @@ def read(nodes: PatroniNodes) -> Stored:
     Raises:
         ConnectionFailed: etcd has no majority.
     """
-    return Stored(etcd.below(nodes.voters(), nodes.project.tls, nodes.key()))
+    return Stored(client.below(nodes.voters(), nodes.project.tls, nodes.key()))

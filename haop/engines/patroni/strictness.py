@@ -1,7 +1,7 @@
 """Makes a change of `sync_strict` take effect while no standby is there; Patroni would wait until one returns."""
 
 from haop.engines.patroni.control import PatroniNodes
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _LOOPS_SECONDS = 15.0  # two of Patroni's loops, and some
 

@@ -8,11 +8,11 @@ from contextlib import suppress
 from haop.engines.patroni import etcd_start, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed
+from haop.etcd import client
 from haop.model.hosts import PACES, VOTER
 from haop.model.service import State
-from haop.patroni import etcd
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 
 def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
@@ -37,7 +37,7 @@ def go_on(nodes: PatroniNodes, progress: Progress) -> None:
         DeadlineExceeded: it does not start.
     """
     left, places = _left(nodes), voting.endpoints(nodes)
-    first = max(left, key=lambda name: etcd.position(places[name], nodes.project.tls))
+    first = max(left, key=lambda name: client.position(places[name], nodes.project.tls))
     etcd_start.go_on_alone(nodes, nodes.services()[first], [name for name in left if name != first], progress)
 
 

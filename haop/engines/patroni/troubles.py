@@ -4,16 +4,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, Refused
+from haop.etcd import client
+from haop.etcd.client import Condition
+from haop.etcd.https import SECONDS
 from haop.model.endpoint import Endpoint
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.patroni import etcd, maintenance
-from haop.patroni.maintenance import Condition
-from haop.patroni.rest import SECONDS
+from haop.system.clock import SYSTEM_CLOCK
 
 _SILENT_SECONDS = 0.5
 _REOPEN_SECONDS = 1.0
@@ -35,7 +35,7 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     # A host that is known to be silent has cost its deadline already.
     gone = {nodes.spec.host_of(node.name) for node in status.nodes if node.service.state is State.UNKNOWN}
     patience = [_SILENT_SECONDS if voter in gone else SECONDS for voter in places.voters]
-    found = maintenance.conditions(nodes.voters(), tls, patience)
+    found = client.conditions(nodes.voters(), tls, patience)
     if Condition.FULL in found.values():
         yield _FULL
     if silent := [name for name, each in zip(places.voters, found.values(), strict=True) if each is Condition.SILENT]:
@@ -53,14 +53,14 @@ def require_room(nodes: PatroniNodes) -> None:
     Raises:
         Refused: it does.
     """
-    if Condition.FULL in maintenance.conditions(nodes.voters(), nodes.project.tls).values():
+    if Condition.FULL in client.conditions(nodes.voters(), nodes.project.tls).values():
         raise Refused(_FULL.message, hint=_FULL.hint)
 
 
 def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding]:
     """Read from etcd: a pause matters most while there is no primary, and then no Patroni may be running."""
     with suppress(ConnectionFailed):  # they answered a moment ago: the next observation reports it
-        if (etcd.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
+        if (client.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
             yield Finding(
                 code="guard-paused",
                 severity=Severity.WARNING,

@@ -8,11 +8,11 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.engines.patroni.control import PatroniNodes
+from haop.etcd import client
 from haop.model.endpoint import Endpoint
 from haop.model.hosts import VOTER
 from haop.model.service import Service
-from haop.patroni import etcd
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 SETTINGS = PurePosixPath("etcd.yaml")
 _DATA = PurePosixPath("/data/etcd/member")
@@ -32,8 +32,8 @@ def urls(nodes: PatroniNodes) -> Mapping[str, str]:
 
 def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
     """Whether etcd accepts writes, as one of its members says, or that one: it says so only if it has a leader."""
-    asked = [endpoints(nodes)[of]] if of else etcd.silent_last(nodes.voters())
-    return any(etcd.votes(place, nodes.project.tls) for place in asked)
+    asked = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
+    return any(client.votes(place, nodes.project.tls) for place in asked)
 
 
 def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:

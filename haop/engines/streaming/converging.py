@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from haop.control import guard_hold, intent
 from haop.engines import passwords, primary_setup, verifying
 from haop.engines.base import REJOIN_SECONDS, ignored
 from haop.engines.streaming import recovering, reinstating, restarting, sync_standbys
@@ -22,9 +21,10 @@ from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.postgres import replication
-from haop.progress import Progress
+from haop.project import guard_hold, intent
 from haop.runtimes.base import Partitionable
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _START_SECONDS = 300.0
 _MAY_BE_STARTING = {NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST}

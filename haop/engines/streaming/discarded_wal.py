@@ -8,14 +8,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import kernel_lock
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError
-from haop.progress import Progress
-from haop.project import SALVAGE, STATE
-from haop.state_file import sync_folder
-from haop.waiting import wait_until
+from haop.project import SALVAGE, STATE, locks
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.state_file import sync_folder
+from haop.system.waiting import wait_until
 
 _WAIT_SECONDS = 300.0  # enough to copy gigabytes
 # The node script's names: timeline, from, to, time; "-lost" for damaged WAL that a server recovered without.
@@ -69,7 +68,7 @@ def _exclusive(members: Members) -> Iterator[None]:
     lock = members.project.state / "collecting"
     with ExitStack() as opened:
         wait_until(
-            lambda: opened.enter_context(kernel_lock.locked(members.project.root, lock, {})),
+            lambda: opened.enter_context(locks.locked(members.project.root, lock, {})),
             deadline=_WAIT_SECONDS,
             pause=0.05,
             waiting_for="another command to collect WAL",

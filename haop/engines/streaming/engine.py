@@ -3,8 +3,6 @@
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold
 from haop.engines import verifying
 from haop.engines.base import Note, Rejoining, ignored
 from haop.engines.streaming import (
@@ -28,7 +26,9 @@ from haop.model.lsn import Lsn
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.progress import Progress
+from haop.project import guard_hold
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 
 class StreamingEngine(Members):

@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
-from haop.control.audit import record
 from haop.engines.base import Note, Promotion, ignored
 from haop.engines.salvaged import ARCHIVED, Salvage
 from haop.engines.streaming import fences, reinstating, unconfirmed
@@ -20,7 +19,8 @@ from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
-from haop.progress import Progress
+from haop.project.audit import record
+from haop.system.progress import Progress
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

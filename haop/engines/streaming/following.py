@@ -1,6 +1,5 @@
 """Make nodes follow the primary, and wait until they stream from it."""
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.streaming import node_log, upstream
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NoPrimary
@@ -8,7 +7,8 @@ from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _GONE_SECONDS = 8.0  # a busy server may not answer for some seconds
 

@@ -6,7 +6,6 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
-from haop.control import guard_hold, intent
 from haop.engines.base import Examined, Note, Promotion
 from haop.engines.streaming import discarded_wal, recovering, reinstating, unconfirmed, upstream
 from haop.engines.streaming.failover import Failover, PromotionPolicy
@@ -18,7 +17,8 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
-from haop.progress import UNSEEN
+from haop.project import guard_hold, intent
+from haop.system.progress import UNSEEN
 
 
 class StreamingKeeper:

@@ -5,7 +5,6 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.base import Note
 from haop.engines.nodes import Nodes
 from haop.engines.streaming import fences, node_log, unconfirmed
@@ -25,7 +24,8 @@ from haop.postgres.pointing import pointed_at
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime, Unattended
 from haop.runtimes.data import Data, KeepsData
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_VERSION")
 _PROMOTION_SECONDS = 60.0
@@ -52,7 +52,7 @@ class Members(Nodes):
     def services(self) -> Mapping[str, Service]:
         """One service for each node."""
         if self.runtime.tls:
-            from haop import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
+            from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
             self._require_authority()
             certificates.authority(self._tls, self.spec.name)

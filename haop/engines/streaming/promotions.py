@@ -15,10 +15,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from haop import state_file
 from haop.errors import HaopError
 from haop.model.status import ClusterStatus
 from haop.runtimes.data import Data
+from haop.system import state_file
 
 _LOG = logging.getLogger(__name__)
 _WAL = PurePosixPath("pg_wal")

@@ -4,8 +4,6 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from haop.clock import SYSTEM_CLOCK
-from haop.control import guard_hold
 from haop.engines.base import Note
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
@@ -15,7 +13,9 @@ from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.waiting import wait_until
+from haop.project import guard_hold
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = _FOLLOW_SECONDS = 300.0
 _ENDED = {State.STOPPED, State.ABSENT}

@@ -10,7 +10,7 @@ from haop.model.status import Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.runtimes.base import Partitionable
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = 60.0
 

@@ -4,7 +4,7 @@ from haop.engines.streaming.members import Members
 from haop.errors import NoPrimary, Refused
 from haop.model.server import Role
 from haop.model.status import NodeStatus, Reachable
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _START_SECONDS = 120.0
 

@@ -7,7 +7,7 @@ from haop.engines.streaming.rebuilding import Rebuild
 from haop.errors import Refused
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 
 def rejoin(members: Members, node: str, note: Note) -> None:

@@ -10,8 +10,8 @@ from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _LAST_BYTES_SECONDS, _FOLLOW_SECONDS = 60.0, 600.0
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection
 
-from haop.control.audit import record
 from haop.engines import verifying
 from haop.engines.base import REJOIN_SECONDS, Note, ignored
 from haop.engines.streaming import stopping
@@ -17,8 +16,9 @@ from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import settings
 from haop.postgres.connection import connected
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project.audit import record
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 _START_SECONDS = 300.0
 

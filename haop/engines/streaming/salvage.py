@@ -8,7 +8,6 @@ from collections.abc import Generator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.salvaged import Salvage
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
@@ -17,7 +16,8 @@ from haop.postgres.connection import BoundedConnection
 from haop.postgres.replication import Advance
 from haop.postgres.wal import Layout, Source, UnreadableWalError, Wal
 from haop.runtimes.data import Files
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _WAL = PurePosixPath("pg_wal")
 # A WAL receiver writes what is in its socket within a few milliseconds.

@@ -76,7 +76,7 @@ def _secrets(
     if unattended:
         secrets["owner_password"] = own.database_password + "\n"
     if tls:
-        from haop import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
+        from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         # The endpoint adds the name of the network to that of a node.
         names = (*spec.endpoint.names, f"{node.name}.{spec.name}") if spec.endpoint else ()

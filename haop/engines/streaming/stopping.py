@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.streaming.members import Members
 from haop.model.lsn import Lsn
 from haop.postgres import control
 from haop.runtimes.base import STOP_SECONDS
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 # After its shutdown checkpoint a server waits until its WAL is archived: for ever if archive_command hangs.
 _ARCHIVE_SECONDS = 5.0

@@ -9,7 +9,7 @@ from haop.engines.streaming.planning import Plan, plan_up
 from haop.errors import DeadlineExceeded, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, State
-from haop.waiting import wait_until
+from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = 30.0
 

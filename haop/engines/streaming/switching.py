@@ -4,8 +4,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cached_property, partial
 
-from haop.control import intent
-from haop.control.audit import audited
 from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
 from haop.engines.choosing import choose
 from haop.engines.streaming import fences, reinstating, stopping, sync_standbys
@@ -18,8 +16,10 @@ from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.progress import Progress
-from haop.waiting import wait_until
+from haop.project import intent
+from haop.project.audit import audited
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
 
 # The primary stops once the standby is this close behind: clients wait while the rest is replayed.
 NEAR_BYTES = 16 * 2**20

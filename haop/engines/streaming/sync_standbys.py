@@ -21,7 +21,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Protocol
 
-from haop.clock import SYSTEM_CLOCK
 from haop.engines.base import QUIET_SECONDS
 from haop.engines.streaming import unconfirmed
 from haop.engines.streaming.members import Members
@@ -35,7 +34,8 @@ from haop.model.spec import Durability
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
-from haop.waiting import wait_until
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 # Commits wait this long, and up to a second more, for the last standby after it is gone.
 DEGRADE_SECONDS = 10.0

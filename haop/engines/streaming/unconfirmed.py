@@ -10,14 +10,14 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
 from haop.errors import HaopError
 from haop.model.behind import Behind
 from haop.model.confirming import ARCHIVE
 from haop.model.lsn import Lsn
 from haop.project import Project
 from haop.runtimes import private_files
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 
 def names(project: Project) -> frozenset[str]:

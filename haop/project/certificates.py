@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from haop import state_file
 from haop.errors import HaopError
+from haop.system import state_file
 
 # Long: an expired authority must not stop a cluster at night. It signs only the nodes of this cluster.
 _VALID = timedelta(days=3650)

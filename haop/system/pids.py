@@ -11,10 +11,10 @@ from pathlib import Path
 
 import psutil
 
-from haop import files
-from haop.clock import boot_id
 from haop.errors import HaopError
-from haop.process import reap
+from haop.system import files
+from haop.system.clock import boot_id
+from haop.system.programs import reap
 
 HAS_PROC = Path("/proc/self/cwd").exists()
 

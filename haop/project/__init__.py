@@ -13,12 +13,13 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, Self
 
-from haop import rights, trail
 from haop.errors import BadConfiguration, Refused
 from haop.model.derived import derived_password
 from haop.model.spec import ClusterSpec
 from haop.model.table import SpecError, nearest
+from haop.project import event_log
 from haop.sidecars.registry import KINDS
+from haop.system import privileges
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
 SALVAGE = "salvage"  # in STATE: WAL that a rewind or a rebuild discarded
@@ -168,16 +169,16 @@ class Project:
         values = {**asdict(event), "at": event.at.isoformat(timespec="milliseconds")}
         if phases is None:  # unknown to earlier versions of haop
             del values["phases"]
-        trail.append(self.state, values)
+        event_log.append(self.state, values)
         return event
 
     def events(self, since: datetime | None = None) -> Iterator[Event]:
         """The events of the audit trail, or those since a time; the oldest first."""
-        return _events(trail.oldest_first(self.state, since))
+        return _events(event_log.oldest_first(self.state, since))
 
     def newest_events(self) -> Iterator[Event]:
         """The events of the audit trail, the newest first; read only as far as needed."""
-        return _events(trail.newest_first(self.state))
+        return _events(event_log.newest_first(self.state))
 
 
 def _events(lines: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
@@ -252,7 +253,7 @@ def load(start: Path) -> Project:
     """
     root = find(start)
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
-    rights.require_trusted(root, CONFIG, ENV, STATE, STACK, *rendered)
+    privileges.require_trusted(root, CONFIG, ENV, STATE, STACK, *rendered)
     require_own_files(root)
     path = root / CONFIG
     try:

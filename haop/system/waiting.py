@@ -1,13 +1,13 @@
-"""haop's polling loop, and a repeated action in the background."""
+"""Polling with a deadline, and background threads that run while a context is open."""
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
-from haop.clock import SYSTEM_CLOCK, Clock
 from haop.errors import DeadlineExceeded
+from haop.system.clock import SYSTEM_CLOCK, Clock
 
 T = TypeVar("T")
 # A pause is as long as the last probe took, or as this part of the wait so far, up to a limit: waiting uses at most
@@ -79,3 +79,17 @@ def meanwhile(act: Callable[[], object], pauses: Iterable[float], *, name: str) 
     finally:
         over.set()
         thread.join()
+
+
+@contextmanager
+def running(targets: Sequence[Callable[[], None]], stop: threading.Event) -> Iterator[None]:
+    """Run each target in its own thread; at the end set `stop`, and wait until all threads have ended."""
+    threads = [threading.Thread(target=target, daemon=True) for target in targets]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import ConnectionFailed
+from haop.etcd import client, https
 from haop.model.endpoint import Endpoint
-from haop.patroni import etcd, rest
 
 _WRITE_SECONDS = 1.0  # a command waits for it, and does not need it
 
@@ -39,14 +39,14 @@ def read(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list[list[by
         {"request_range": {"key": _coded(prefix), "range_end": _coded(f"{prefix}~"), "serializable": True}}
         for prefix in prefixes
     ]
-    answers = _transact(members, tls, {"success": ranges}, rest.SECONDS)["responses"]
+    answers = _transact(members, tls, {"success": ranges}, https.SECONDS)["responses"]
     return [[b64decode(each.get("value", "")) for each in one["response_range"].get("kvs", ())] for one in answers]
 
 
 def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
-    for member in etcd.silent_last(members):
+    for member in client.silent_last(members):
         with suppress(ConnectionFailed):
-            answer = rest.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
+            answer = https.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
             if answer.accepted:
                 return answer.body
     raise ConnectionFailed("no member of etcd answers")

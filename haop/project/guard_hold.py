@@ -12,12 +12,11 @@ from datetime import datetime, timedelta
 from functools import cache
 from pathlib import Path
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK, Moment, moment
-from haop.control import kernel_lock
 from haop.errors import DeadlineExceeded
-from haop.project import STATE, Project, actor
-from haop.waiting import wait_until
+from haop.project import STATE, Project, actor, locks
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK, Moment, moment
+from haop.system.waiting import wait_until
 
 DOWN = "haop down"
 _WAIT_SECONDS = 120.0
@@ -62,7 +61,7 @@ def prepare(project: Project) -> None:
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    with kernel_lock.locked(project.root, _acting_file(project), {"command": _GUARD}, keep_file=True) as acquired:
+    with locks.locked(project.root, _acting_file(project), {"command": _GUARD}, keep_file=True) as acquired:
         yield acquired is not None
 
 
@@ -106,7 +105,7 @@ def _acquire(project: Project, command: str) -> ExitStack:
 
     def attempt() -> ExitStack | None:
         with ExitStack() as opened:
-            lock = kernel_lock.locked(project.root, _acting_file(project), record, keep_file=True)
+            lock = locks.locked(project.root, _acting_file(project), record, keep_file=True)
             acquired = opened.enter_context(lock)
             return opened.pop_all() if acquired else None
 
@@ -122,7 +121,7 @@ def _acquire(project: Project, command: str) -> ExitStack:
 @contextmanager
 def hold_promotion(project: Project) -> Iterator[None]:
     """For the drill that kills the guard: while the context is open, a failover waits after the fence."""
-    with kernel_lock.locked(project.root, _promotion_file(project), {}):
+    with locks.locked(project.root, _promotion_file(project), {}):
         yield
 
 
@@ -130,7 +129,7 @@ def await_promotion_allowed(project: Project) -> None:
     """For the guard, after the fence: wait while a running drill holds the promotion, for some seconds at most."""
     with suppress(DeadlineExceeded):
         wait_until(
-            lambda: not kernel_lock.holder(_promotion_file(project)),
+            lambda: not locks.holder(_promotion_file(project)),
             deadline=_PROMOTION_SECONDS,
             waiting_for="the drill to allow the promotion",
         )
@@ -140,7 +139,7 @@ def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
     if pause := paused(project):
         return f"paused {pause.summary}"
-    record = kernel_lock.holder(_acting_file(project))
+    record = locks.holder(_acting_file(project))
     return f"`haop {record.get('command')}` is running" if record and record.get("command") != _GUARD else None
 
 

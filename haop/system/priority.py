@@ -12,8 +12,8 @@ from time import monotonic
 
 import psutil
 
-from haop import process
-from haop.waiting import meanwhile
+from haop.system import programs
+from haop.system.waiting import meanwhile
 
 _NORMAL, _REAL_TIME = "normal", "real-time"
 _NICEST = -10
@@ -65,10 +65,10 @@ class Lateness:
 def raised() -> Iterator[tuple[Priority, Lateness]]:
     """Raise the priority of the main thread, and of those that it starts, for good. Only on Linux.
 
-    Programs that `haop.process` starts keep the former priority. The lateness is measured within this block.
+    Programs that `haop.system.programs` starts keep the former priority. The lateness is measured within this block.
     """
     lateness = Lateness()
-    process.keep_priority()
+    programs.keep_priority()
     with meanwhile(lateness.wake, repeat(_PACE_SECONDS), name="lateness"):
         yield (Priority(_raise_cpu(), _raise_io(), _lock_memory()) if sys.platform == "linux" else Priority()), lateness
 

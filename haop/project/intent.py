@@ -6,9 +6,9 @@ One that is still there belongs to a haop that was killed: `haop up` and `haop d
 import json
 from dataclasses import asdict, dataclass, fields
 
-from haop import state_file
-from haop.clock import SYSTEM_CLOCK
 from haop.project import Project
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 _RECORD = "open.json"
 _UNKNOWN = "unknown"

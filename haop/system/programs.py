@@ -1,4 +1,4 @@
-"""External programs: the only user of `subprocess`."""
+"""Runs external programs, and defers Ctrl-C. The only module that uses `subprocess`."""
 
 import logging
 import os
@@ -18,13 +18,14 @@ from typing import Any
 from uuid import uuid4
 
 from haop.errors import CommandFailed
-from haop.interrupts import defer_signals
-from haop.rights import RunAs
-from haop.timings import TIME_SCALE
+from haop.system.privileges import RunAs
+from haop.system.timings import TIME_SCALE
 
 _LOG = logging.getLogger(__name__)
 _CLEANUP_SECONDS = 5.0  # for a program that haop interrupts
 _STARTERS: list[ThreadPoolExecutor] = []  # see `keep_priority`
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,3 +294,22 @@ def _identity(run_as: RunAs | None) -> dict[str, Any]:
     if run_as is None or not run_as.switches:
         return {"umask": 0o077}
     return {"user": run_as.uid, "group": run_as.gid, "extra_groups": [], "umask": 0o077}
+
+
+@contextmanager
+def defer_signals() -> Iterator[None]:
+    """Signals that arrive within this block take effect at its end. Python interrupts only the main thread."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    received: list[int] = []
+    before = {number: signal.getsignal(number) for number in _SIGNALS}
+    try:
+        for number in _SIGNALS:
+            signal.signal(number, lambda number, _frame: received.append(number))
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        if received:
+            signal.raise_signal(received[0])

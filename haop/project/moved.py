@@ -8,10 +8,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from haop import state_file
 from haop.errors import Refused
 from haop.model.endpoint import Endpoint
 from haop.project import STATE, Project
+from haop.system import state_file
 
 ELSEWHERE = "elsewhere"  # the name of that other cluster's primary among the nodes
 _DEPARTURE, _ARRIVAL = "moved.json", "arriving.json"

@@ -14,7 +14,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
 
-from haop import tailing
+from haop.system import files
 
 NAME = "events.jsonl"
 LIMIT = 4 * 2**20
@@ -50,7 +50,7 @@ def oldest_first(state: Path, since: datetime | None = None) -> Iterator[Values]
     """All events, or those since a time, the oldest first; lines that a crash truncated are skipped."""
     with ExitStack() as stack:
         for file in reversed(_opened(state, stack)):
-            file.seek(0 if since is None else tailing.start(file, lambda line: _is_older(line, since)) or 0)
+            file.seek(0 if since is None else files.start(file, lambda line: _is_older(line, since)) or 0)
             yield from (each for line in file if (each := _parsed(line)) and (since is None or each["at"] >= since))
 
 
@@ -58,7 +58,7 @@ def newest_first(state: Path) -> Iterator[Values]:
     """All events, the newest first; read only as far as needed."""
     with ExitStack() as stack:
         for file in _opened(state, stack):
-            yield from (each for line in tailing.newest_first(file) if (each := _parsed(line)))
+            yield from (each for line in files.newest_first(file) if (each := _parsed(line)))
 
 
 def _opened(state: Path, stack: ExitStack) -> list[IO[bytes]]:

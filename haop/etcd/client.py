@@ -1,19 +1,30 @@
-"""Asks members of etcd how they are (etcd's documentation, "Monitoring etcd" and "Tuning")."""
+"""Requests to etcd: the health of members, keys, the NOSPACE alarm; and its log format."""
 
 import json
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import UTC, datetime
+from enum import Enum, auto
+from itertools import repeat
 from pathlib import Path
 from typing import Any
 
 from haop.errors import ConnectionFailed
+from haop.etcd import https
 from haop.model.endpoint import Endpoint
 from haop.model.examined import VoterSeen
-from haop.patroni import rest
+from haop.model.spec import ClusterSpec
 
 _SILENT: set[Endpoint] = set()  # they did not answer their last request
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"
+
+_LEVELS = {"debug": "DEBUG", "info": "INFO", "warn": "WARNING", "error": "ERROR", "fatal": "FATAL"}
+_OMITTED = {"caller", "logger", "stacktrace"}  # places in etcd's source
+
+_WORK_SECONDS = 300.0  # to compact or to rewrite a file of etcd's quota, 2 GB
 
 
 def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
@@ -36,7 +47,7 @@ def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
     for member in silent_last(members):
         try:
-            answer = rest.ask(member, tls, f"/v3/{what}", method="POST", document=document)
+            answer = https.ask(member, tls, f"/v3/{what}", method="POST", document=document)
         except ConnectionFailed as error:
             silent = error
             _SILENT.add(member)
@@ -109,10 +120,10 @@ def position(member: Endpoint, tls: Path) -> int:
         return -1
 
 
-def votes(member: Endpoint, tls: Path, seconds: float = rest.SECONDS) -> bool:
+def votes(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
     """Whether a member answers in time and knows a leader, so that there is a majority."""
     try:
-        answer = rest.ask(member, tls, "/health", seconds=seconds)
+        answer = https.ask(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
         _SILENT.add(member)
         return False
@@ -126,8 +137,8 @@ def examine(member: Endpoint, tls: Path) -> VoterSeen:
     Raises:
         ConnectionFailed: it does not answer.
     """
-    metrics = str(rest.ask(member, tls, "/metrics").body)
-    version = rest.ask(member, tls, "/version").body
+    metrics = str(https.ask(member, tls, "/metrics").body)
+    version = https.ask(member, tls, "/version").body
     return VoterSeen(version=str(version["etcdserver"]), fsync_seconds=_mean(metrics, _FSYNC))
 
 
@@ -139,3 +150,80 @@ def _mean(metrics: str, name: str) -> float:
     """
     found = dict(re.findall(rf"^{name}_(sum|count) (\S+)$", metrics, re.MULTILINE))
     return float(found.get("sum", 0)) / max(1.0, float(found.get("count", 0)))
+
+
+def as_postgres(line: str) -> str:
+    """An entry in the format of PostgreSQL's log; any other line as it is.
+
+    >>> as_postgres('{"level":"warn","ts":"2026-11-24T09:00:00.123456+0100","caller":"a.go","msg":"slow","took":"2s"}')
+    '2026-11-24 08:00:00.123 UTC [1] WARNING:  slow took=2s'
+    >>> as_postgres("panic: no"), as_postgres("7")
+    ('panic: no', '7')
+    """
+    try:
+        entry = dict(json.loads(line))
+        at = datetime.fromisoformat(entry.pop("ts")).astimezone(UTC)
+        level, message = _LEVELS.get(entry.pop("level"), "PANIC"), entry.pop("msg")
+    except (ValueError, TypeError, KeyError):
+        return line
+    text = " ".join([message, *(f"{key}={value}" for key, value in entry.items() if key not in _OMITTED)])
+    return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03} UTC [1] {level}:  {' '.join(text.split())}"
+
+
+class Condition(Enum):
+    """How a member is."""
+
+    WELL = auto()
+    FULL = auto()  # it has a majority, but refuses writes
+    SILENT = auto()  # it does not answer, or has no majority
+
+
+def members(spec: ClusterSpec) -> list[Endpoint]:
+    """Where the members answer, in the order of haop.toml; none on one machine."""
+    places = spec.places
+    return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters] if places else []
+
+
+def conditions(asked: Sequence[Endpoint], tls: Path, seconds: Sequence[float] = ()) -> Mapping[Endpoint, Condition]:
+    """Ask them all at once; `seconds` is the timeout of each."""
+    with ThreadPoolExecutor(len(asked), thread_name_prefix="etcd") as pool:
+        found = pool.map(_condition, asked, repeat(tls), seconds or repeat(https.SECONDS))
+        return dict(zip(asked, found, strict=True))
+
+
+def _condition(member: Endpoint, tls: Path, seconds: float) -> Condition:
+    with suppress(ConnectionFailed):
+        for path, condition in (("/health", Condition.WELL), ("/health?exclude=NOSPACE", Condition.FULL)):
+            answer = https.ask(member, tls, path, seconds=seconds)
+            if answer.accepted:
+                return condition
+            if not isinstance(answer.body, dict) or answer.body.get("reason") != "ALARM NOSPACE":
+                break
+    return Condition.SILENT
+
+
+def make_room(asked: Sequence[Endpoint], tls: Path) -> None:
+    """Drop old revisions, defragment one member after the other, and disarm the alarm. No key is changed.
+
+    Raises:
+        ConnectionFailed: etcd has no majority, or a step failed.
+    """
+    answering = [member for member, found in conditions(asked, tls).items() if found is not Condition.SILENT]
+    if not answering:
+        raise ConnectionFailed("etcd has no majority")
+    first = answering[0]
+    revision = _ask(first, tls, "maintenance/status", {})["header"]["revision"]
+    with suppress(ConnectionFailed):  # it refuses a revision that is compacted already
+        _ask(first, tls, "kv/compaction", {"revision": revision, "physical": True})
+    for member in answering:
+        _ask(member, tls, "maintenance/defragment", {})
+    for alarm in _ask(first, tls, "maintenance/alarm", {"action": "GET"}).get("alarms", ()):
+        if alarm["alarm"] == "NOSPACE":
+            _ask(first, tls, "maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
+
+
+def _ask(member: Endpoint, tls: Path, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+    answer = https.ask(member, tls, f"/v3/{what}", method="POST", document=document, seconds=_WORK_SECONDS)
+    if not answer.accepted or not isinstance(answer.body, dict):
+        raise ConnectionFailed(f"etcd on {member}: {answer.body}")
+    return answer.body

@@ -16,9 +16,9 @@ from haop.model.endpoint import Endpoint
 from haop.model.parameters import OWN_PARAMETERS
 from haop.model.service import Kind, Service
 from haop.model.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
-from haop.shipped import shipped
 from haop.sidecars.backup import Archive
 from haop.sidecars.registry import KINDS
+from haop.system.resources import shipped
 
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
 _LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"

@@ -1,17 +1,17 @@
-"""The events of a cluster over several hosts that lie in etcd: every operator's commands, and Patroni's promotions."""
+"""Records the outcome of each operation; over several hosts also in etcd, for the other operators."""
 
 import json
 import platform
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any
 
-from haop.clock import SYSTEM_CLOCK
-from haop.errors import ConnectionFailed
+from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.project import Event, Project
+from haop.system.clock import SYSTEM_CLOCK, Clock
 
 _KEPT = timedelta(days=90)
 _REPEATED = 20  # of the newest events: etcd may have been away when they happened
@@ -19,11 +19,72 @@ _PROMOTING = {"up", "switchover", "failover", "restart", "restore", "move"}  # f
 _SHARED = ("action", "outcome", "node", "duration_seconds", "detail")
 
 
+class Outcome:
+    """What an operation adds to its audit line."""
+
+    word = "done"
+    detail: str | None = None
+
+
+def record(
+    project: Project,
+    action: str,
+    detail: str,
+    *,
+    outcome: str = "done",
+    node: str | None = None,
+    clock: Clock = SYSTEM_CLOCK,
+) -> None:
+    """Write an audit line for one step of an operation, whose later steps may fail."""
+    project.record(action, outcome, at=clock.now(), node=node, detail=detail)
+    share(project)
+
+
+@contextmanager
+def audited(
+    project: Project, action: str, *, node: str | None = None, clock: Clock = SYSTEM_CLOCK
+) -> Iterator[Outcome]:
+    """Record the action with its outcome and duration. A refused action changed nothing and is not recorded."""
+    begun, outcome = clock.monotonic(), Outcome()
+    if action == "down" and project.spec.places:  # at its end there is no etcd to tell the other operators
+        record(project, action, "etcd stops, too", outcome="begun", clock=clock)
+    try:
+        yield outcome
+    except Refused:
+        outcome.word = ""
+        raise
+    except HaopError as error:
+        outcome.word, outcome.detail = "failed", error.message
+        raise
+    except KeyboardInterrupt:
+        outcome.word = "interrupted"
+        raise
+    except OSError as error:
+        outcome.word, outcome.detail = "failed", error.strerror
+        raise
+    except BaseException:  # without its message, which may contain anything
+        outcome.word, outcome.detail = "failed", "bug in haop: see the traceback in the terminal"
+        raise
+    finally:
+        if outcome.word:
+            # If the disk is full, the operator must see the operation's own error.
+            with suppress(OSError) if outcome.word != "done" else nullcontext():
+                project.record(
+                    action,
+                    outcome.word,
+                    at=clock.now(),
+                    node=node,
+                    duration_seconds=clock.monotonic() - begun,
+                    detail=outcome.detail,
+                )
+                share(project)
+
+
 def share(project: Project) -> None:
     """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
     if not project.spec.places:
         return
-    from haop.patroni import journal, maintenance  # noqa: PLC0415 - loads TLS, only for clusters over hosts
+    from haop.etcd import client, journal  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
     documents = {
         f"{_stamp(event.at)} {event.action} {event.outcome}": {
@@ -35,7 +96,7 @@ def share(project: Project) -> None:
     }
     oldest = _stamp(SYSTEM_CLOCK.now() - _KEPT)
     with suppress(ConnectionFailed):
-        journal.add(maintenance.members(project.spec), project.tls, _folder(project), documents, oldest)
+        journal.add(client.members(project.spec), project.tls, _folder(project), documents, oldest)
 
 
 def of_others(project: Project) -> list[Event]:
@@ -46,10 +107,10 @@ def of_others(project: Project) -> list[Event]:
     """
     if not project.spec.places:
         return []
-    from haop.patroni import journal, maintenance  # noqa: PLC0415 - see above
+    from haop.etcd import client, journal  # noqa: PLC0415 - see above
 
     keys = _folder(project), f"/haop/{project.spec.name}/history"
-    documents, histories = journal.read(maintenance.members(project.spec), project.tls, *keys)
+    documents, histories = journal.read(client.members(project.spec), project.tls, *keys)
     own = [*project.events()]
     known = {(event.at, event.action, event.outcome) for event in own}
     others = [event for event in _parsed(documents) if (event.at, event.action, event.outcome) not in known]

@@ -1,17 +1,21 @@
-"""Files of the kernel, and files in other users' folders: there no link is followed, and writes are flushed to disk."""
+"""Low-level file access: kernel files, files in other users' folders, and logs read from their end."""
 
 import errno
 import os
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 from haop.errors import HaopError
 
 _APPEND_FLAGS = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _CHUNK = 2**17
 _MAX_BYTES = 2**24
+
+_BLOCK = 2**18
+LONGEST = 2**20  # bytes read of one line; a program may write a line of a gigabyte
 
 
 @contextmanager
@@ -79,3 +83,65 @@ def ensure(folder: int, name: str, text: str) -> None:
         os.fsync(folder)
     finally:
         os.close(file)
+
+
+def newest_first(file: IO[bytes]) -> Iterator[bytes]:
+    r"""The lines of a file without their line breaks, the last first; empty lines are skipped.
+
+    >>> import io
+    >>> list(newest_first(io.BytesIO(b"one\n\ntwo\nthree")))
+    [b'three', b'two', b'one']
+    """
+    position, rest = file.seek(0, os.SEEK_END), b""
+    while position:
+        count = min(_BLOCK, position)
+        position -= count
+        file.seek(position)
+        rest, *lines = (file.read(count) + rest[:LONGEST]).split(b"\n")
+        yield from filter(None, reversed(lines))
+    if rest:
+        yield rest
+
+
+def oldest_first(file: IO[bytes]) -> Iterator[bytes]:
+    r"""The lines from the current position, with their line breaks; a line that is too long is truncated.
+
+    >>> import io
+    >>> [len(line) for line in oldest_first(io.BytesIO(b"x" * 2**21 + b"\none\ntwo"))]
+    [1048577, 4, 3]
+    """
+    while line := file.readline(LONGEST):
+        more = line
+        while more and not more.endswith(b"\n"):
+            more = file.readline(LONGEST)
+        yield line if line.endswith(b"\n") or not more else line + b"\n"
+
+
+def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | None:
+    r"""The position from which to read, so that all lines before it are older; None if no line is older.
+
+    Args:
+        file: its lines are ordered by time, except a few neighbours.
+        is_older: whether a line is older; None if the line has no time.
+
+    >>> import io
+    >>> start(io.BytesIO(b"1\n2\n3\n"), lambda line: line < b"3" if line else None)
+    0
+    """
+    position = file.seek(0, os.SEEK_END)
+    while position:
+        count = min(_BLOCK, position)
+        position -= count
+        file.seek(position)
+        block = file.read(count)
+        at = 0 if position == 0 else block.find(b"\n") + 1  # skip what may be the end of a line
+        while 0 <= at < count and (older := is_older(block[at : _end(block, at)])) is None:
+            at = _end(block, at) + 1
+        if at < count and older:
+            return position + at
+    return None
+
+
+def _end(block: bytes, at: int) -> int:
+    found = block.find(b"\n", at)
+    return len(block) if found < 0 else found
