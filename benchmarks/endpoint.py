@@ -12,7 +12,7 @@ from benchmarks.pgbench import pgbench
 from benchmarks.pooler import await_ready, kill
 from benchmarks.timing import HAOP, RUNS, ratio, succeeds
 from haop.endpoint.addresses import address
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.operations import dsn
 from haop.operations.cluster import Cluster
 from haop.project import load

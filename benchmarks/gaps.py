@@ -13,7 +13,7 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.clients import ACKNOWLEDGED
 from haop.errors import DeadlineExceeded
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 

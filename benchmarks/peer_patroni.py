@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import psutil
 
 from haop.errors import CommandFailed, Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 from tests import support

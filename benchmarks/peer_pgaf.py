@@ -15,7 +15,7 @@ import psutil
 from benchmarks.peer_patroni import HOST, end_leftovers, free_ports, running_agent
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.errors import ConnectionFailed, Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
 from haop.runtimes import os_user
 from haop.system.privileges import RunAs

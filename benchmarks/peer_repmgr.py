@@ -16,7 +16,7 @@ from psycopg import sql
 
 from benchmarks.peer_patroni import HOST, end_leftovers, free_ports
 from haop.errors import Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
 from haop.runtimes import os_user
 from haop.system.privileges import RunAs

@@ -2,7 +2,7 @@
 
 import os
 
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.binaries import installation
 from haop.postgres.connection import Login
 from haop.system.programs import run

@@ -24,7 +24,7 @@ from benchmarks.figures import record
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP, RUNS, succeeds
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.operations import dsn
 from haop.operations.cluster import Cluster
 from haop.system.programs import spawn

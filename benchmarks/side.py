@@ -18,7 +18,7 @@ import psutil
 from psycopg import sql
 
 from haop.errors import CommandFailed, ConnectionFailed
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
 from haop.system.programs import run
 from haop.system.waiting import wait_until

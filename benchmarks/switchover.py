@@ -24,7 +24,7 @@ from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
 from haop.errors import Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.postgres import drilling, replication

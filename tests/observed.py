@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import haop
-from haop.model.endpoint import Endpoint
+from haop.model.config.spec import ClusterSpec, NodeSpec, slot_of
 from haop.model.lsn import Lsn
 from haop.model.server import Role, Sender, Server, Slot
-from haop.model.service import ServiceState, State
-from haop.model.spec import ClusterSpec, NodeSpec, slot_of
+from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

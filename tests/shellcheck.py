@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from haop.model.proxy import ProxySpec
-from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
+from haop.model.config.endpoint import ProxySpec
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.project import Project, load

@@ -20,9 +20,9 @@ from haop.engines.base import Promotion, ignored
 from haop.engines.streaming.engine import StreamingEngine
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import CommandFailed, DeadlineExceeded
-from haop.model.containers import layout
+from haop.model.config.sections import layout
+from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.health import Health
-from haop.model.spec import POSTGRES_VERSIONS
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise

@@ -17,11 +17,11 @@ from haop.docker.containers import Containers
 from haop.docker.foreign import Foreign, foreign
 from haop.errors import HaopError, Refused
 from haop.model.adoption import Adoption, OldContainer
-from haop.model.spec import node_image
+from haop.model.config.spec import node_image
 from haop.operations import render, status, up
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import write_project
-from haop.postgres import scram
+from haop.postgres import roles as scram
 from haop.postgres.queries import query
 from haop.project import guard_hold, load, locks
 from haop.project.audit import audited

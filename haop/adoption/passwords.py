@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from haop.errors import Refused
 from haop.model.adoption import OldContainer, OldServer
-from haop.postgres import scram
+from haop.postgres import roles
 
 # In a URL, and in a connection string of libpq, JDBC or .NET.
 _INSIDE = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
@@ -21,7 +21,7 @@ def known(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[st
     found = {}
     for role in server.roles:
         if role.login and role.verifier and (role.name in needed or role.verifier.startswith("md5")):
-            fitting = (each for each in candidates if scram.matches(role.verifier, role.name, each))
+            fitting = (each for each in candidates if roles.matches(role.verifier, role.name, each))
             if password := next(fitting, None):
                 found[role.name] = password
     return found

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from pathlib import PurePosixPath
 
 from haop.model.adoption import OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
-from haop.model.spec import POSTGRES_VERSIONS, SQL_NAME
+from haop.model.config.spec import POSTGRES_VERSIONS, SQL_NAME
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from haop.model.adoption import OldContainer, OldDatabase, OldServer, Remark, applicable
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 
 _UNSAFE = {
     "fsync": "a power failure can destroy the data",

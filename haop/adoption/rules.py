@@ -15,10 +15,10 @@ from haop.model.adoption import (
     OldServer,
     Taken,
 )
-from haop.model.containers import ComposeSpec
-from haop.model.parameters import OWN_PARAMETERS
-from haop.model.proxy import EVERY_ADDRESS, LOOPBACK, ProxySpec
-from haop.model.spec import SQL_NAME, ClusterSpec, NodeSpec
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
+from haop.model.config.parameters import OWN_PARAMETERS
+from haop.model.config.sections import ComposeSpec
+from haop.model.config.spec import SQL_NAME, ClusterSpec, NodeSpec
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}

@@ -12,7 +12,7 @@ from haop.docker.foreign import Foreign, foreign
 from haop.engines.base import ignored
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.adoption import OldContainer, OldServer, Taken
-from haop.model.spec import node_image
+from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
 from haop.operations.cluster import Cluster
 from haop.postgres.queries import query

@@ -12,10 +12,10 @@ from haop.backup.offsite import OffsiteStore
 from haop.backup.repository import Backup, Health, Repository
 from haop.backup.service import BackupService, started
 from haop.errors import HaopError, NoPrimary
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.model.spec import ClusterSpec
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected

@@ -9,12 +9,11 @@ from pathlib import Path
 from haop.backup import commands
 from haop.backup.repository import Health
 from haop.errors import HaopError
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
-from haop.model.sizes import size
 from haop.model.status import ClusterStatus
-from haop.model.text import elapsed
+from haop.model.text import elapsed, size
 from haop.operations.cluster import Cluster
 from haop.sidecars.backup import Archive
 from haop.system.clock import SYSTEM_CLOCK

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.errors import HostSilent, Refused
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.runtimes.data import KeepsData

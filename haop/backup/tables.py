@@ -8,8 +8,8 @@ from haop.backup.move_back import MoveBack, move_back, quoted
 from haop.backup.recovery import Recovery
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import session
-from haop.model.confirming import ARCHIVE
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
+from haop.model.sync_standby_names import ARCHIVE
 from haop.operations.cluster import Cluster
 from haop.postgres import filling, live_objects, loading_role
 from haop.postgres.connection import Login, connected

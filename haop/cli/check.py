@@ -9,7 +9,7 @@ from haop.errors import HaopError
 
 if TYPE_CHECKING:
     from haop.model.checking import Checked
-    from haop.model.spec import ClusterSpec
+    from haop.model.config.spec import ClusterSpec
 
 
 def register(app: typer.Typer) -> None:
@@ -18,7 +18,7 @@ def register(app: typer.Typer) -> None:
 
 
 def _url(value: str | None) -> str | None:
-    from haop.model.pages import usable
+    from haop.model.config.drills import usable
 
     if value is not None and not usable(value, path=True):
         raise typer.BadParameter(f"expected a URL such as http://127.0.0.1:8000/api/health/, not {value!r}")

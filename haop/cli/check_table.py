@@ -10,7 +10,7 @@ from rich.text import Text
 from haop.cli.fitted_table import Column, FittedTable
 from haop.cli.tables import findings_document
 from haop.model.checking import Checked, Contents, Outcome, Reading
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.model.text import one_line, seconds
 from haop.operations.status import Assessment
 

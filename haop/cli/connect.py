@@ -116,7 +116,7 @@ def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
     """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors ends with 0."""
     from haop.cli.console import ERR
     from haop.cli.stderr_watch import watch_stderr
-    from haop.model.compatibility import PSQL_SETTING
+    from haop.model.config.sections import PSQL_SETTING
 
     if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
         code = run(superuser=False)

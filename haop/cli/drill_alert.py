@@ -111,7 +111,7 @@ def _exit(results: "Sequence[Result]") -> None:
 def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[Provocation, ...]":
     from haop.drills import provocations
     from haop.errors import Refused
-    from haop.model.notify import ADDRESSES, EXAMPLES
+    from haop.model.config.sections import ADDRESSES, EXAMPLES
     from haop.sidecars.monitoring import Monitoring
 
     if heartbeat and names:

@@ -72,7 +72,7 @@ class RunOptions:
         """
         from haop.drills.options import DrillOptions, Occasion
         from haop.drills.workload import Load
-        from haop.model.table import parse_duration
+        from haop.model.config.table import parse_duration
         from haop.project import actor
 
         try:

@@ -119,7 +119,7 @@ def pause(
     """
     from haop.cli.console import OUT
     from haop.errors import Refused
-    from haop.model.table import parse_duration
+    from haop.model.config.table import parse_duration
     from haop.project import guard_hold
 
     cluster = open_cluster(ctx)

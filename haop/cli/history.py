@@ -116,7 +116,7 @@ def _start(since: str | None) -> "datetime | None":
 
 
 def _duration(text: str) -> float:
-    from haop.model.table import parse_duration
+    from haop.model.config.table import parse_duration
 
     try:
         return parse_duration(f"{text}in" if text.endswith("m") else text)

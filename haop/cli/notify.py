@@ -30,8 +30,8 @@ def test(ctx: typer.Context) -> None:
     """
     from haop.cli.console import OUT
     from haop.errors import HaopError, Refused
+    from haop.model.config.sections import EXAMPLES
     from haop.model.notices import Mood, Notice
-    from haop.model.notify import EXAMPLES
     from haop.monitoring import sending
     from haop.sidecars.monitoring import Monitoring
 

@@ -32,7 +32,7 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from dataclasses import asdict
 
     from haop.cli import console
-    from haop.model.sizes import size
+    from haop.model.text import size
     from haop.operations import discarded_wal
 
     project = load_project(ctx)
@@ -73,7 +73,7 @@ def remove(
     """
     from haop.cli.console import OUT
     from haop.errors import Refused
-    from haop.model.sizes import size
+    from haop.model.text import size
     from haop.operations import discarded_wal
 
     project = open_cluster(ctx, changing="salvage remove", guarded=True).project
@@ -93,7 +93,7 @@ def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
 
     from haop.cli.console import warn
     from haop.errors import Refused
-    from haop.model.table import minutes_or_months, parse_duration
+    from haop.model.config.table import minutes_or_months, parse_duration
 
     if count := minutes_or_months(text):
         warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
@@ -107,8 +107,7 @@ def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
 def _description(each: "Kept") -> str:
     from datetime import UTC, datetime
 
-    from haop.model.sizes import size
-    from haop.model.text import elapsed
+    from haop.model.text import elapsed, size
 
     origin = "origin unknown: meta.json is missing or unreadable"
     if each.node:

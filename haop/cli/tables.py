@@ -8,15 +8,13 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from haop.cli.fitted_table import Column, FittedTable
-from haop.model.containers_health import short
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.health import Health
+from haop.model.health import Health, short
 from haop.model.server import Role, version
 from haop.model.service import State
-from haop.model.sizes import size
-from haop.model.spec import ClusterSpec
 from haop.model.status import NodeStatus, Reachable
-from haop.model.text import elapsed, one_line, seconds
+from haop.model.text import elapsed, one_line, seconds, size
 from haop.operations.status import Assessment
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}

@@ -23,9 +23,8 @@ from haop.cli.console import OUT
 from haop.control import guarding
 from haop.errors import Refused
 from haop.model.service import LogLine
-from haop.model.sizes import size
 from haop.model.status import NodeStatus, Reachable
-from haop.model.text import elapsed, one_line, sparkline
+from haop.model.text import elapsed, one_line, size, sparkline
 from haop.monitoring.seen import Seen, Watcher
 from haop.operations.status import Assessment
 from haop.project import guard_hold

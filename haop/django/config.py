@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
-from haop.model import proof
-from haop.model.spec import ClusterSpec
-from haop.model.table import SpecError
+from haop.model import authentication as proof
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
 
 DEFAULT, REPLICA = "default", "replica"
 ENGINE = "haop.django.postgresql"

@@ -25,7 +25,7 @@ from haop.django.config import DEFAULT, REPLICA
 from haop.django.connection import first_answer, for_host, route_of
 from haop.django.health import PRIMARY, STANDBY, Health, Server
 from haop.django.routes import ROUTES, host_and_port
-from haop.model.probe import NoAnswer
+from haop.model.status import NoAnswer
 
 T = TypeVar("T")
 _VALID_SECONDS = 1.0

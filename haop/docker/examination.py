@@ -10,7 +10,7 @@ from haop.docker.containers import Containers
 from haop.docker.engine import translated
 from haop.docker.execution import run_inside
 from haop.errors import HaopError
-from haop.model.examined import ContainerSeen, MountSeen, OutlookSeen, PlaceSeen
+from haop.model.diagnosis import ContainerSeen, MountSeen, OutlookSeen, PlaceSeen
 from haop.system.resources import shipped
 
 # The data directory: file system, free kB, mode, owner.

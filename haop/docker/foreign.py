@@ -10,9 +10,9 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
+from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, translated
 from haop.docker.execution import run_inside
-from haop.docker.lookup import GUEST, IDENTITY
 from haop.docker.volumes import users
 from haop.errors import HaopError, Refused
 from haop.model import session

@@ -5,12 +5,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from haop.model.diagnosis import Gap
-from haop.model.examined import ContainerSeen, MachineSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
+from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import ContainerSeen, Gap, MachineSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
 from haop.model.finding import Finding
 from haop.model.firewall import Rules
 from haop.model.service import State
-from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.operations.status import Assessment
 from haop.project import Secrets

@@ -9,8 +9,7 @@ from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import narrowed
 from haop.doctor.facts import Facts
 from haop.etcd import client
-from haop.model.diagnosis import Gap
-from haop.model.examined import ContainerSeen
+from haop.model.diagnosis import ContainerSeen, Gap
 from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.postgres import replication

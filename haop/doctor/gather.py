@@ -9,8 +9,7 @@ from typing import TypeVar
 from haop.doctor import gather_containers, gather_hosts, gather_machine, gather_project
 from haop.doctor.facts import Facts
 from haop.errors import HaopError, Refused
-from haop.model.diagnosis import Gap
-from haop.model.examined import ServerSeen
+from haop.model.diagnosis import Gap, ServerSeen
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable

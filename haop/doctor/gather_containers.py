@@ -6,8 +6,7 @@ from typing import TypeAlias
 
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError
-from haop.model.diagnosis import Gap
-from haop.model.examined import ContainerSeen, PlaceSeen
+from haop.model.diagnosis import ContainerSeen, Gap, PlaceSeen
 from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment

@@ -9,12 +9,9 @@ from haop.etcd import client, https
 from haop.hosts import reach
 from haop.model import firewall
 from haop.model.admission import HOST
-from haop.model.diagnosis import Gap
-from haop.model.endpoint import Endpoint
-from haop.model.examined import OutlookSeen, VoterSeen
-from haop.model.hosts import is_address
-from haop.model.placing import ports_on
-from haop.model.service import State
+from haop.model.config.hosts import is_address, ports_on
+from haop.model.diagnosis import Gap, OutlookSeen, VoterSeen
+from haop.model.service import Endpoint, State
 from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.runtimes.hosts import HostsRuntime

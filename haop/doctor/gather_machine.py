@@ -6,8 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 
 from haop.errors import HaopError
-from haop.model.diagnosis import Gap
-from haop.model.examined import MachineSeen
+from haop.model.diagnosis import Gap, MachineSeen
 from haop.operations.cluster import Cluster
 from haop.postgres import binaries
 from haop.project import Project

@@ -9,7 +9,7 @@ from datetime import datetime
 from haop.drills.provocations import Provocation
 from haop.drills.verdict import Word
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary
-from haop.model.notify import ADDRESSES
+from haop.model.config.sections import ADDRESSES
 from haop.monitoring import prometheus
 from haop.operations import status
 from haop.operations.cluster import Cluster

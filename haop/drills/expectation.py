@@ -8,7 +8,7 @@ from haop.drills import past
 from haop.drills.catalogue.base import Drill
 from haop.drills.report import Expected, Report
 from haop.engines.base import SETTLED_SECONDS
-from haop.model.hosts import PACES, Pace
+from haop.model.config.hosts import PACES, Pace
 from haop.operations.cluster import Cluster
 from haop.project import Project
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 
 _HOST = "127.0.0.1"
 _RETRANSMITTED_SECONDS = 0.2  # TCP sends a lost packet again after this time at the earliest

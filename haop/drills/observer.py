@@ -8,8 +8,8 @@ from functools import partial
 
 from haop.drills.ledger import Ledger, Moment, Source
 from haop.errors import ConnectionFailed
-from haop.model.endpoint import Endpoint
 from haop.model.server import Role
+from haop.model.service import Endpoint
 from haop.postgres import observe
 from haop.postgres.connection import Login, connected
 from haop.system import waiting

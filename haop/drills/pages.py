@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from haop.drills.ledger import Ledger, Page, WriteTarget
 from haop.errors import DeadlineExceeded, NoPrimary
-from haop.model.pages import PagesSpec
+from haop.model.config.drills import PagesSpec
 from haop.system import waiting
 from haop.system.waiting import wait_until
 

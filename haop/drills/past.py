@@ -16,7 +16,7 @@ from haop.drills.restoration import Restoration
 from haop.drills.transactions import Effects
 from haop.drills.verdict import Verdict, Word
 from haop.errors import HaopError, Refused
-from haop.model.table import nearest
+from haop.model.config.table import nearest
 from haop.project import Project
 
 LAST = "last"

@@ -7,14 +7,14 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 
 from haop.errors import ConnectionFailed, Refused
-from haop.model.parameters import max_connections
-from haop.model.spec import Durability
-from haop.model.table import nearest
+from haop.model.config.parameters import max_connections
+from haop.model.config.spec import Durability
+from haop.model.config.table import nearest
 from haop.monitoring import prometheus
 from haop.operations.cluster import Cluster
 from haop.postgres import breaking
-from haop.postgres.answers import Unanswered
 from haop.postgres.connection import connected, opened
+from haop.postgres.errors import Unanswered
 from haop.project import guard_hold
 from haop.sidecars.pooler import Pooler
 from haop.system.programs import defer_signals

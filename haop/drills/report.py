@@ -17,7 +17,7 @@ from haop.drills.options import DrillOptions, Occasion
 from haop.drills.route import Route
 from haop.drills.stage import Stage
 from haop.drills.verdict import Verdict, judge
-from haop.model.objectives import Objectives
+from haop.model.config.drills import Objectives
 from haop.model.server import Server, version
 from haop.operations.cluster import Cluster
 from haop.system import state_file

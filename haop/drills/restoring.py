@@ -11,7 +11,7 @@ from haop.drills.ledger import Ledger, Outcome
 from haop.drills.restoration import Restoration
 from haop.drills.stage import Stage
 from haop.errors import HaopError
-from haop.model.confirming import ARCHIVE
+from haop.model.sync_standby_names import ARCHIVE
 from haop.postgres import drilling, replication
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK

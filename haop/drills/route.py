@@ -4,7 +4,7 @@ import socket
 from dataclasses import dataclass
 
 from haop.errors import Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.operations.cluster import Cluster
 from haop.runtimes.base import Addressable
 from haop.sidecars.endpoint import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint

@@ -20,7 +20,7 @@ from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.verdict import ENOUGH_WRITES
 from haop.drills.workload import DEFAULT_LOAD, Workload
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
-from haop.model.objectives import Objectives
+from haop.model.config.drills import Objectives
 from haop.operations import access, heal, status
 from haop.operations.cluster import Cluster
 from haop.postgres import drilling

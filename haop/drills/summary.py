@@ -8,8 +8,7 @@ from haop.drills.client_figures import ClientFigures
 from haop.drills.report import Promoter, Report
 from haop.drills.series import FIGURES, Series, Spread, spread
 from haop.drills.verdict import Word
-from haop.model.sizes import size
-from haop.model.text import seconds
+from haop.model.text import seconds, size
 
 
 class Figure(NamedTuple):

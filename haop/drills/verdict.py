@@ -7,7 +7,7 @@ from enum import StrEnum
 from haop.drills.client_figures import ClientFigures
 from haop.drills.measure import Measurement
 from haop.drills.transactions import Effects
-from haop.model.objectives import Objectives
+from haop.model.config.drills import Objectives
 
 # With fewer acknowledged writes before the fault, lost writes cannot be measured.
 ENOUGH_WRITES = 20

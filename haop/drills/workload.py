@@ -18,11 +18,11 @@ import psycopg
 from haop.drills import transactions
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
 from haop.drills.route import DIRECT, Route
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
 from haop.postgres import drilling
-from haop.postgres.answers import reason
 from haop.postgres.connection import BoundedConnection, Login, open_connection
+from haop.postgres.errors import reason
 from haop.system import waiting
 
 STATEMENT_SECONDS = 1.0

@@ -4,8 +4,7 @@ from collections.abc import Collection
 
 from haop.engines.base import Switch
 from haop.errors import Refused
-from haop.model.refusing import no_primary_error
-from haop.model.status import ClusterStatus
+from haop.model.status import ClusterStatus, no_primary_error
 
 
 def choose(status: ClusterStatus, to: str | None, ready: Collection[str] = ()) -> Switch:

@@ -4,14 +4,13 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 
 from haop.engines.observation import observe_cluster
-from haop.model.endpoint import Endpoint
+from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
-from haop.model.spec import Durability
+from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.postgres import observe
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.sessions import Sessions
+from haop.postgres.connection import BoundedConnection, Sessions
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 

@@ -5,12 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
-from haop.model.probe import NoAnswer
+from haop.model.config.spec import ClusterSpec
 from haop.model.server import Role, Server
 from haop.model.service import ServiceState, State
-from haop.model.spec import ClusterSpec
-from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
-from haop.postgres.answers import Unanswered
+from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable
+from haop.postgres.errors import Unanswered
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
 

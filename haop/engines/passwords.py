@@ -6,8 +6,7 @@ from itertools import product
 
 from haop.engines.nodes import Nodes
 from haop.errors import ConnectionFailed
-from haop.model.refusing import FULL
-from haop.model.status import Unreachable
+from haop.model.status import FULL, Unreachable
 from haop.postgres import replication, roles
 from haop.postgres.connection import connected
 from haop.project import Project, Secrets

@@ -3,8 +3,8 @@
 from contextlib import AbstractContextManager
 
 from haop.engines.nodes import Nodes
-from haop.model.refusing import no_primary_error
-from haop.postgres import access, roles
+from haop.model.status import no_primary_error
+from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection, connected
 from haop.project.audit import record
 
@@ -22,7 +22,7 @@ def make_roles(nodes: Nodes, link: BoundedConnection) -> None:
         },
         adopted=bool(spec.adopted),
     )
-    if freed := access.free(link, own.replication_user, nodes.accounts.own_roles):
+    if freed := roles.free(link, own.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 
 

@@ -14,9 +14,9 @@ from typing import Any
 
 from haop.errors import ConnectionFailed
 from haop.etcd import https
-from haop.model.endpoint import Endpoint
-from haop.model.examined import VoterSeen
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import VoterSeen
+from haop.model.service import Endpoint
 
 _SILENT: set[Endpoint] = set()  # they did not answer their last request
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"

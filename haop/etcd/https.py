@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from haop.errors import ConnectionFailed
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import REST_AFTER
-from haop.model.spec import NodeSpec
+from haop.model.config.hosts import REST_AFTER
+from haop.model.config.spec import NodeSpec
+from haop.model.service import Endpoint
 
 SECONDS = 3.0
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from haop.errors import ConnectionFailed
 from haop.etcd import client, https
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 
 _WRITE_SECONDS = 1.0  # a command waits for it, and does not need it
 

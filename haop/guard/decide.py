@@ -21,9 +21,9 @@ the one unfenced node with a primary's data. If all such nodes are fenced, it co
 
 from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
 from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
-from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
+from haop.model.status import NoAnswer
 from haop.system.timings import scaled
 
 MISSES = 3

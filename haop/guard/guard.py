@@ -31,10 +31,10 @@ from haop.guard.observations import (
 from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.wal_position import WalPosition
+from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
-from haop.model.notify import HEARTBEAT
-from haop.model.probe import NoAnswer
 from haop.model.service import State
+from haop.model.status import NoAnswer
 from haop.operations.cluster import Cluster
 from haop.project import CONFIG, guard_hold, intent
 from haop.sidecars.monitoring import Monitoring

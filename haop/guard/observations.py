@@ -7,9 +7,9 @@ from typing import TypeAlias
 
 from haop.engines.base import SETTLED_SECONDS
 from haop.model.lsn import Lsn
-from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import Exit, State
+from haop.model.status import NoAnswer
 from haop.system.timings import scaled
 
 STALL_SECONDS = 0.55  # a guard that woke up so late was suspended itself: its missed probes prove nothing

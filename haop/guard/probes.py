@@ -14,11 +14,11 @@ from haop.errors import HaopError
 from haop.guard.flush_progress import FlushProgress, advance
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation
 from haop.guard.problems import Problems, described, run_supervised
-from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
+from haop.model.status import NoAnswer
 from haop.operations.cluster import Cluster
-from haop.postgres.answers import Unanswered
+from haop.postgres.errors import Unanswered
 from haop.postgres.probing import ProbeConnection, try_connect
 from haop.runtimes.base import Equipped
 

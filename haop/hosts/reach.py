@@ -17,8 +17,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from haop.errors import CommandFailed, HaopError, HostSilent, Refused
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import HostSpec
+from haop.model.config.hosts import HostSpec
+from haop.model.service import Endpoint
 from haop.system.programs import attached, run
 
 _SECONDS = 10.0

@@ -9,7 +9,7 @@ from os import environ
 from urllib.parse import urlsplit
 
 from haop.errors import CommandFailed
-from haop.model.hosts import HostSpec, is_address
+from haop.model.config.hosts import HostSpec, is_address
 from haop.system.programs import run
 
 _SECONDS = 10.0

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 from typing import TypeAlias
 
-from haop.model.hosts import HostsSpec, is_address
+from haop.model.config.hosts import HostsSpec, is_address
 
 FILE = "admitted.json"
 HOST = "host "  # with its address in haop.toml: the key of a host

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Any, Self
 
-from haop.model.containers import layout
-from haop.model.spec import ClusterSpec
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)

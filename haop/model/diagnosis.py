@@ -1,11 +1,13 @@
-"""The checks of `haop doctor`, their findings, and what could not be examined."""
+"""The types of `haop doctor`: checks, findings, and the observed servers, containers and machine."""
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Generic, TypeAlias, TypeVar
 
 from haop.model.finding import Finding, Severity
+from haop.model.restarts import Pending
+from haop.model.server import Slot
 
 Facts = TypeVar("Facts")
 
@@ -128,3 +130,126 @@ def warning(message: str, *, node: str | None = None, hint: str) -> Symptom:
 def info(message: str, *, node: str | None = None, hint: str) -> Symptom:
     """Good to know."""
     return Symptom(severity=Severity.INFO, message=message, node=node, hint=hint)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """A line as the server reads it."""
+
+    line: int
+    kind: str  # local, host, hostssl, ...
+    databases: tuple[str, ...]
+    address: str  # "" for a local line
+    method: str
+    error: str | None
+    text: str  # type, databases, users, addresses
+
+    @property
+    def weak(self) -> bool:
+        """Whether the method is weaker than scram-sha-256; `peer` is fine on the Unix socket."""
+        strong = {"scram-sha-256", "reject"} | ({"peer"} if self.kind == "local" else set())
+        return not self.error and self.method not in strong
+
+
+def judge_rules(rules: Sequence[Rule]) -> tuple[str, ...]:
+    """The lines that are weak, or that the server cannot read.
+
+    >>> judge_rules([Rule(line=3, kind="host", databases=("all",), address="10.0.0.0", method="trust", error=None,
+    ...                   text="host all all 10.0.0.0 255.0.0.0")])
+    ('line 3: host all all 10.0.0.0 255.0.0.0 trust',)
+    """
+    weak = (f"line {rule.line}: {rule.text} {rule.method}".rstrip() for rule in rules if rule.weak)
+    broken = (f"line {rule.line}: {rule.error}" for rule in rules if rule.error)
+    return (*weak, *broken)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerSeen:
+    """What a server reports about itself, beyond `haop status`."""
+
+    in_recovery: bool
+    settings: Mapping[str, str]  # as pg_settings has them, sizes in bytes
+    pending: tuple[Pending, ...] = ()  # take effect after a restart
+    overridden: tuple[str, ...] = ()  # set by ALTER SYSTEM, not by haop
+    rules: tuple[Rule, ...] = ()
+    verifiers: Mapping[str, str] = field(default_factory=dict, repr=False)  # role to its password in pg_authid
+    databases: Mapping[str, str] = field(default_factory=dict)  # name to owner
+    powers: Mapping[str, str] = field(
+        default_factory=dict
+    )  # role to the privilege that gives it access to the server's files
+    search_path: str | None = None  # set on the application's database
+    definers: tuple[str, ...] = ()  # SECURITY DEFINER functions of a superuser without a search_path
+    closed: str | None = None  # why the application's database could not be examined
+    collations: tuple[str, ...] = ()  # objects whose collation version has changed
+    slots: tuple[Slot, ...] = ()
+    replay: str = "not paused"
+    leftovers: tuple[str, ...] = ()  # folders that an interrupted clone left beside the data directory
+    wal_bytes: int = 0  # size of pg_wal
+    skew_seconds: float = 0.0  # its clock minus haop's
+    skew_within_seconds: float = 0.0  # possible error of the skew: half of the query's duration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlaceSeen:
+    """The data directory of a node, and its disk."""
+
+    filesystem: str  # the same for nodes that share a disk
+    free_bytes: int
+    size_bytes: int
+    mode: int
+    owned: bool  # by the user that runs the server
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MountSeen:
+    """A mount of a container."""
+
+    kind: str  # volume, bind, tmpfs
+    source: str  # a volume's name, a folder
+    target: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContainerSeen:
+    """What Docker reports about a container."""
+
+    running: bool  # and not paused
+    restart: str
+    fence: str  # the content of its fence marker; "" if there is none
+    stop_signal: str
+    stop_seconds: int
+    health: tuple[str, ...]  # the command of its health check
+    mounts: tuple[MountSeen, ...]
+    published: tuple[str, ...]  # "0.0.0.0:5432"
+    leaking: tuple[str, ...]  # environment variables that hold a password of `.env`
+    outdated: bool | None  # created from another stack/compose.yaml; None: unknown
+    memory_bytes: int  # the limit; 0: none
+    common_share: bool  # it is known to have one CPU share together with all other containers
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VoterSeen:
+    """What a member of etcd reports about itself."""
+
+    version: str
+    fsync_seconds: float  # the mean time to write to its disk
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutlookSeen:
+    """What a node sees from its container, in a cluster over several hosts."""
+
+    trips: Mapping[str, float]  # each service of the other hosts with its port, "db2:5432": seconds of a round trip
+    closed: Mapping[str, str]  # the same, those that it cannot connect to: the reason
+    packages: Mapping[str, str]  # what its image has installed, with versions
+    watchdog: str = "missing"  # or read-only, other (no watchdog), idle, armed
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MachineSeen:
+    """This machine, and the programs that haop needs."""
+
+    system: str  # "linux", "darwin"
+    memory_bytes: int
+    problems: tuple[tuple[str, str], ...] = ()  # missing or outdated programs, each with a hint
+    engine: int | None = None  # the major version of Docker

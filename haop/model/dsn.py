@@ -15,8 +15,8 @@ from typing import Literal, TypeAlias
 from urllib.parse import quote, urlencode
 
 from haop.errors import Refused
-from haop.model import proof
-from haop.model.endpoint import Endpoint
+from haop.model import authentication
+from haop.model.service import Endpoint
 
 Route: TypeAlias = Literal["direct", "endpoint", "pooler"]
 Parameters: TypeAlias = dict[str, str | int]
@@ -82,7 +82,7 @@ class Target:
 
     def libpq_parameters(self) -> Parameters:
         """The same, with those that only libpq has."""
-        return {**self.parameters(), **proof.asked(self.ca, pooled=self.pooled), **_KEEPALIVE}
+        return {**self.parameters(), **authentication.asked(self.ca, pooled=self.pooled), **_KEEPALIVE}
 
 
 def libpq(to: Target) -> str:
@@ -94,7 +94,7 @@ def libpq(to: Target) -> str:
     'postgresql://shop@db1:1,db2:2/shop?target_session_attrs=read-write&connect_timeout=3&require_auth=scram-sha-256&keepalives_idle=5&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000'
     """
     if to.route == "endpoint":
-        return _uri(to, to.tls() or proof.asked(None))
+        return _uri(to, to.tls() or authentication.asked(None))
     return _uri(to, to.libpq_parameters())
 
 
@@ -122,7 +122,9 @@ def node(to: Target) -> str:
     """A URI for postgres.js 4. With `read-write` it would accept a standby, and it refuses `any`."""
     role = {"target_session_attrs": "prefer-standby" if to.read else "primary"} if to.direct else {}
     pooled = {"prepare": "false"} if to.pooled else {}
-    return _uri(to, {**role, "connect_timeout": to.connect_seconds, **proof.asked(to.ca, pooled=to.pooled), **pooled})
+    return _uri(
+        to, {**role, "connect_timeout": to.connect_seconds, **authentication.asked(to.ca, pooled=to.pooled), **pooled}
+    )
 
 
 def node_postgres(to: Target) -> str:
@@ -262,7 +264,7 @@ def env(to: Target) -> str:
         **({} if to.password is None else {"PGPASSWORD": to.password}),
         "PGTARGETSESSIONATTRS": to.session,
         "PGCONNECT_TIMEOUT": str(to.connect_seconds),
-        **proof.variables(to.ca, pooled=to.pooled),
+        **authentication.variables(to.ca, pooled=to.pooled),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
 

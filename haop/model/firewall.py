@@ -9,10 +9,9 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from haop.model.admission import Admitted
-from haop.model.hosts import HostSpec, is_address
-from haop.model.placing import ports_on
-from haop.model.proxy import EVERY_ADDRESS
-from haop.model.spec import ClusterSpec
+from haop.model.config.endpoint import EVERY_ADDRESS
+from haop.model.config.hosts import HostSpec, is_address, ports_on
+from haop.model.config.spec import ClusterSpec
 
 _EVERYBODY = ("0.0.0.0/0", "::/0")
 

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
 
 
 class Role(StrEnum):

@@ -137,3 +137,14 @@ class LogLine:
     code: str | None = None  # SQLSTATE of an error
     client: str | None = None  # application_name of the session
     is_decision: bool = False  # written by the node script, not by the server
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """A host and a TCP port, as the client sees them."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.port}"

@@ -7,7 +7,7 @@ language (PostgreSQL's manual, "Message Formats", StartupMessage and ErrorRespon
 import struct
 from dataclasses import dataclass
 
-from haop.model.probe import NoAnswer
+from haop.model.status import NoAnswer
 
 _PROTOCOL = 3 << 16
 _STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in recovery

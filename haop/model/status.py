@@ -3,14 +3,31 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
+from enum import StrEnum
 from typing import TypeAlias
 
-from haop.model.endpoint import Endpoint
+from haop.errors import Degraded, HaopError, NoPrimary
 from haop.model.lsn import Lsn
-from haop.model.probe import NoAnswer
 from haop.model.server import Fork, Role, Sender, Server, Slot
-from haop.model.service import ServiceState
-from haop.model.sizes import size
+from haop.model.service import Endpoint, ServiceState
+from haop.model.text import size
+
+FULL = "53300"  # too_many_connections
+
+
+class NoAnswer(StrEnum):
+    """Why a probe got no answer."""
+
+    SILENT = "no answer in time"
+    STARVED = "no answer in time, on a machine that lets every program wait"
+    REFUSED = "connection refused"
+    STOPPED = "all its processes are stopped"
+    PAUSED = "stopped within guard.stopped_after"
+    LOST = "the connection was lost"
+    ENDED = "the connection was ended by an administrator"
+    STARTING = "starting up or in recovery"
+    BROKEN = "the query failed"
+    DENIED = "the server is running, but refuses the connection"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,3 +256,25 @@ def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iter
     if timeline and ends and timeline not in ends:  # 0: no timeline
         return False
     return at <= ends.get(timeline, at)
+
+
+def refusal(node: Unreachable) -> str:
+    """That the server is running, and why it refuses haop."""
+    role = " as primary" if node.has_primary_data else ""
+    return f"{node.name} is running{role}, but refuses haop's connections: {node.reason}"
+
+
+def remedy(node: Unreachable) -> str:
+    """What makes the server accept haop again; a failover is never the answer."""
+    if node.code == FULL:
+        return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"
+    if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text
+        return "admit this machine: haop up; over several hosts, if it stays, add that address to [patroni] allow"
+    return f"see why: haop logs --node {node.name}; if its password is not the one in .env: haop up"
+
+
+def no_primary_error(status: ClusterStatus, message: str, hint: str) -> HaopError:
+    """The error of a command that needs one primary: a primary that refuses haop's connections is not absent."""
+    if refusing := status.refusing_primary:
+        return Degraded(refusal(refusing), hint=remedy(refusing))
+    return NoPrimary(message, hint=hint)

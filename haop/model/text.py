@@ -1,4 +1,4 @@
-"""Times and names as text. Times are rounded here and nowhere else."""
+"""Times, sizes and names as text. They are rounded here and nowhere else."""
 
 import re
 from datetime import datetime
@@ -7,6 +7,8 @@ from datetime import datetime
 _CONTROLS = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]"
 )
+
+_UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 def seconds(value: float | None) -> str:
@@ -81,3 +83,17 @@ def one_line(text: str) -> str:
 def _escape(match: re.Match[str]) -> str:
     number = ord(match[0])
     return f"\\x{number:02x}" if number < 256 else f"\\u{number:04x}"
+
+
+def size(count: int | None) -> str:
+    """Bytes with a unit.
+
+    >>> size(1536), size(12), size(None)
+    ('1.5 kB', '12 B', '–')
+    """
+    if count is None:
+        return "–"
+    amount, unit = float(count), 0
+    while amount >= 1024 and unit < len(_UNITS) - 1:
+        amount, unit = amount / 1024, unit + 1
+    return f"{amount:.0f} {_UNITS[unit]}" if unit == 0 else f"{amount:.1f} {_UNITS[unit]}"

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
-from haop.model.confirming import ARCHIVE
+from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
-from haop.model.spec import Durability
 from haop.model.status import Reachable
+from haop.model.sync_standby_names import ARCHIVE
 from haop.monitoring.seen import Seen
 from haop.postgres.vitals import Vitals
 from haop.sidecars.backup import Archive

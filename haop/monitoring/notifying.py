@@ -16,9 +16,9 @@ import requests
 from haop.control import guarding
 from haop.errors import HaopError
 from haop.model import notices
+from haop.model.config.sections import HEARTBEAT
 from haop.model.finding import Finding
 from haop.model.notices import Notice
-from haop.model.notify import HEARTBEAT
 from haop.monitoring import sending
 from haop.operations import status
 from haop.operations.cluster import Cluster

@@ -13,15 +13,15 @@ from datetime import UTC, datetime
 from haop.backup import commands as backup
 from haop.backup.repository import Health
 from haop.errors import HaopError
-from haop.model.examined import PlaceSeen
+from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import PlaceSeen
 from haop.model.health import assess, health
 from haop.model.service import ServiceState, State
-from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.operations import certificate_ends, disks, pooler, status
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
-from haop.postgres.answers import Unanswered
+from haop.postgres.errors import Unanswered
 from haop.postgres.vitals import Patient, Vitals
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK

@@ -4,8 +4,8 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from haop.errors import BadConfiguration, CommandFailed
+from haop.model.config.sections import ADDRESSES, EXAMPLES
 from haop.model.notices import Notice
-from haop.model.notify import ADDRESSES, EXAMPLES
 from haop.system import programs
 
 _PROGRAM = "exec://"

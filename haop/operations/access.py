@@ -4,14 +4,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.model.endpoint import Endpoint
 from haop.model.finding import Finding, Severity
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
-from haop.postgres import access, pooling
-from haop.postgres.answers import Unanswered
+from haop.postgres import pooling, roles
 from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.errors import Unanswered
 from haop.postgres.roles import READER
 from haop.sidecars.pooler import Pooler, poolers
 
@@ -30,7 +29,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def free(cluster: Cluster, link: BoundedConnection) -> tuple[str, ...]:
     """Remove limits from haop's roles; limits on the application's role stay: an operator may have set them."""
-    return access.free(link, cluster.secrets.replication_user, _own(cluster))
+    return roles.free(link, cluster.secrets.replication_user, _own(cluster))
 
 
 def _own(cluster: Cluster) -> tuple[str, ...]:
@@ -40,7 +39,7 @@ def _own(cluster: Cluster) -> tuple[str, ...]:
 def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
     spec = cluster.project.spec
     try:
-        read_only = access.is_read_only(cluster.runtime.endpoint(primary), cluster.accounts.application)
+        read_only = roles.is_read_only(cluster.runtime.endpoint(primary), cluster.accounts.application)
     except Unanswered as error:
         yield Finding(
             code="application-refused",
@@ -77,7 +76,7 @@ def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
     if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
         return  # a finding of its own
     try:
-        if not access.is_read_only(
+        if not roles.is_read_only(
             Endpoint("127.0.0.1", pooler.port), replace(cluster.accounts.application, pooled=True)
         ):
             return
@@ -96,7 +95,7 @@ def through_pooler(cluster: Cluster, primary: str) -> Iterator[Finding]:
 def _roles(cluster: Cluster, primary: str) -> Iterator[Finding]:
     try:
         with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as link:
-            limited = access.hindrances(link, cluster.secrets.replication_user, _own(cluster))
+            limited = roles.hindrances(link, cluster.secrets.replication_user, _own(cluster))
     except Unanswered:
         return  # it answered a moment ago: the next observation reports it
     for each in limited:

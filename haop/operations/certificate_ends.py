@@ -11,7 +11,7 @@ from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.operations.cluster import Cluster
 from haop.project import certificates
 

@@ -6,9 +6,8 @@ from itertools import chain
 
 from haop.errors import ConnectionFailed, NoPrimary
 from haop.model.checking import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
-from haop.model.hba import judge_rules
-from haop.model.refusing import no_primary_error
-from haop.model.status import Reachable, Unreachable
+from haop.model.diagnosis import judge_rules
+from haop.model.status import Reachable, Unreachable, no_primary_error
 from haop.operations import access, application
 from haop.operations import status as status_operation
 from haop.operations.cluster import Cluster

@@ -8,13 +8,12 @@ from pathlib import Path
 from haop.engines.base import Engine
 from haop.engines.registry import ENGINES
 from haop.errors import BadConfiguration, Refused
-from haop.model.endpoint import Endpoint
-from haop.model.parameters import max_connections
+from haop.model.config.parameters import max_connections
+from haop.model.config.sidecar import Surroundings
+from haop.model.config.spec import node_image
+from haop.model.config.table import nearest
 from haop.model.server import Role
-from haop.model.service import Service
-from haop.model.sidecar import Surroundings
-from haop.model.spec import node_image
-from haop.model.table import nearest
+from haop.model.service import Endpoint, Service
 from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, Secrets
 from haop.runtimes.base import RunsImages, Runtime, Unattended

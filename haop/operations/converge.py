@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from haop.errors import Degraded
 from haop.model.finding import Finding, Severity
-from haop.model.settings import Restarts
+from haop.model.restarts import Restarts
 from haop.operations import restart as restarts
 from haop.operations import status
 from haop.operations.cluster import Cluster

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.model.table import nearest
+from haop.model.config.table import nearest
 from haop.project import SALVAGE, STATE, Project
 from haop.project.audit import audited
 

@@ -4,8 +4,7 @@ import os
 from typing import TYPE_CHECKING
 
 from haop.errors import HaopError
-from haop.model.diagnosis import Gap
-from haop.model.examined import PlaceSeen
+from haop.model.diagnosis import Gap, PlaceSeen
 from haop.operations.cluster import Cluster
 from haop.runtimes.local import LocalRuntime
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from haop.control import guarding
 from haop.errors import Refused
-from haop.model import outside
+from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations.cluster import Cluster
@@ -30,7 +30,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
         if not moved.departure(cluster.project):  # else its successor has the newest data
             _check_adopted(cluster)
     else:
-        outside.require_own_data(spec, cluster.engine.observe(), nodes)
+        external_files.require_own_data(spec, cluster.engine.observe(), nodes)
     sidecars = list(spec.sidecars)[::-1]
     running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}

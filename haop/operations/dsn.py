@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from haop.endpoint import addresses
 from haop.errors import Refused
+from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.dsn import CONNECT_SECONDS, Target, libpq
-from haop.model.endpoint import Endpoint
-from haop.model.proxy import EVERY_ADDRESS
+from haop.model.service import Endpoint
 from haop.operations.cluster import Cluster
 from haop.sidecars.pooler import PORT, READS, Pooler, poolers
 

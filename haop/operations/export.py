@@ -4,7 +4,7 @@ import math
 import re
 
 from haop.errors import NoPrimary, Refused
-from haop.model.spec import Durability, node_image
+from haop.model.config.spec import Durability, node_image
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected

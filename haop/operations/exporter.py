@@ -3,7 +3,7 @@
 from contextlib import nullcontext, suppress
 
 from haop.errors import ConnectionFailed
-from haop.model.derived import EXPORTER, derived_password
+from haop.model.authentication import EXPORTER, derived_password
 from haop.operations.cluster import Cluster
 from haop.postgres import roles
 from haop.postgres.connection import connected

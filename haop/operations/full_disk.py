@@ -10,8 +10,8 @@ from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.operations.cluster import Cluster
-from haop.postgres import room
-from haop.postgres.answers import DISK_FULL
+from haop.postgres import examine
+from haop.postgres.errors import DISK_FULL
 from haop.system.clock import SYSTEM_CLOCK
 
 _MESSAGE = "No space left on device"
@@ -21,7 +21,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Servers that answer, but cannot write. That of a primary names no node, so that a switchover stays possible."""
     nodes = [*status.reachable]
     with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
-        full = [*pool.map(lambda node: room.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
+        full = [*pool.map(lambda node: examine.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
     for node in compress(nodes, full):
         is_primary = node in status.primaries
         yield Finding(

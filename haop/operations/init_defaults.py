@@ -4,8 +4,8 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from haop.errors import HaopError, Refused
-from haop.model.proxy import PORT, ProxySpec
-from haop.model.spec import POSTGRES_VERSIONS
+from haop.model.config.endpoint import PORT, ProxySpec
+from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.runtimes.processes import port_holder
 
 

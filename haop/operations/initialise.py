@@ -9,10 +9,10 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.hosts import reach
-from haop.model.hosts import HERE, HostSpec, HostsSpec, parse_hosts
-from haop.model.sidecar import Sidecar
-from haop.model.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
-from haop.model.table import SpecError
+from haop.model.config.hosts import HERE, HostSpec, HostsSpec, parse_hosts
+from haop.model.config.sidecar import Sidecar
+from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
+from haop.model.config.table import SpecError
 from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.operations.init_defaults import choose_runtime, free_ports, new_endpoint, newest_image

@@ -6,7 +6,7 @@ from datetime import datetime
 from itertools import groupby, islice, takewhile
 
 from haop.errors import ConnectionFailed, HaopError
-from haop.model.hosts import WATCHER
+from haop.model.config.hosts import WATCHER
 from haop.model.service import LogLine
 from haop.operations.cluster import Cluster
 from haop.postgres.log import LEVELS

@@ -14,10 +14,9 @@ from haop.control import guarding
 from haop.engines.replaceable import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.hosts import sources
-from haop.model.endpoint import Endpoint
+from haop.model.config.spec import ClusterSpec, slot_of
 from haop.model.lsn import Lsn
-from haop.model.service import State
-from haop.model.spec import ClusterSpec, slot_of
+from haop.model.service import Endpoint, State
 from haop.operations import render, status, up
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, name_from, places, specification, write_project

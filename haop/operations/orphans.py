@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from functools import partial
 
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config.spec import slot_of
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role
 from haop.model.service import State
-from haop.model.spec import slot_of
 from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from haop.engines.base import Note, ignored
 from haop.errors import DeadlineExceeded, HaopError
-from haop.model.derived import POOLER, derived_password
+from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
 from haop.model.service import Service, State
 from haop.operations import access

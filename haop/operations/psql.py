@@ -10,8 +10,8 @@ from dataclasses import replace
 from enum import StrEnum
 
 from haop.errors import Refused
-from haop.model import passfile, proof, session
-from haop.model.refusing import no_primary_error
+from haop.model import authentication, session
+from haop.model.status import no_primary_error
 from haop.operations.cluster import Cluster
 from haop.postgres import privileges, proving
 from haop.runtimes.base import Enterable, Equipped
@@ -103,7 +103,7 @@ def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, st
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
         "PGOPTIONS": session.options(session.interactive(superuser=superuser, public=public)),
-        **(proof.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **proof.variables(None)}),
+        **(authentication.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **authentication.variables(None)}),
     }
 
 
@@ -118,6 +118,6 @@ def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
     with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
         for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):
             for user, password in accounts.items():
-                file.write(f"{passfile.line(endpoint, user, password)}\n")
+                file.write(f"{authentication.line(endpoint, user, password)}\n")
         file.flush()
         yield file.name

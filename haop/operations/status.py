@@ -8,11 +8,10 @@ from pathlib import Path
 from haop.backup import findings as backup_findings
 from haop.control import guarding
 from haop.endpoint import findings as endpoint_findings
-from haop.model import outside
-from haop.model.containers_health import assess_containers
+from haop.model import external_files
+from haop.model.config.sections import ADDRESSES, EXAMPLES
 from haop.model.finding import Finding, Severity
-from haop.model.health import Health, assess, health
-from haop.model.notify import ADDRESSES, EXAMPLES
+from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
@@ -45,7 +44,7 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
     """Assess a status that was already observed."""
     spec = cluster.project.spec
     addons = {name: cluster.runtime.state(name) for name in spec.sidecars}
-    findings = (*assess(spec, status), *outside.assess(spec, status), *assess_containers(spec, status, addons))
+    findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, addons))
     if begun := intent.read(cluster.project):
         findings += (
             Finding(

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.etcd import client, https
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.system.waiting import wait_until
 
 _CHANGE_SECONDS = 60.0

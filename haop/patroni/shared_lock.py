@@ -15,7 +15,7 @@ from typing import Any
 
 from haop.errors import ConnectionFailed, Refused
 from haop.etcd import client
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 
 _LEASE_SECONDS, _RENEWAL_SECONDS = 15, 4.0
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
-from haop.model.spec import POSTGRES_VERSIONS
+from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 

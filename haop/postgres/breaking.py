@@ -5,10 +5,10 @@ from contextlib import ExitStack, suppress
 from psycopg import sql
 
 from haop.errors import ConnectionFailed
-from haop.model.endpoint import Endpoint
-from haop.model.refusing import FULL
-from haop.postgres.answers import Unanswered
+from haop.model.service import Endpoint
+from haop.model.status import FULL
 from haop.postgres.connection import Login, connected, opened
+from haop.postgres.errors import Unanswered
 from haop.postgres.queries import query
 
 

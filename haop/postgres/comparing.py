@@ -19,11 +19,11 @@ from psycopg.pq import TransactionStatus
 
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.checking import Answer, Contents, NotRead, Reading, TableName
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
 from haop.postgres import replication, tables, unread
-from haop.postgres.answers import ANSWER_SECONDS, reason
 from haop.postgres.connection import BoundedConnection, Login, open_connection
+from haop.postgres.errors import ANSWER_SECONDS, reason
 from haop.postgres.queries import query
 from haop.postgres.tables import Changed
 from haop.system.clock import SYSTEM_CLOCK, Clock

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from psycopg import sql
 
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.postgres.queries import query

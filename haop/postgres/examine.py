@@ -1,4 +1,4 @@
-"""The queries of `haop doctor` to a server."""
+"""Diagnostic queries: the facts for `haop doctor`, `pg_hba.conf`, and whether the disk is full."""
 
 from dataclasses import replace
 from typing import Any
@@ -6,12 +6,12 @@ from typing import Any
 from psycopg.rows import dict_row
 
 from haop.errors import ConnectionFailed
-from haop.model.endpoint import Endpoint
-from haop.model.examined import ServerSeen
+from haop.model.diagnosis import Rule, ServerSeen
+from haop.model.restarts import Pending
 from haop.model.server import Slot
-from haop.model.settings import Pending
-from haop.postgres import hba
+from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.errors import DISK_FULL, Unanswered
 from haop.postgres.queries import query
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -32,7 +32,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerSeen:
         row = cursor.execute(query("examination")).fetchone()
         took = SYSTEM_CLOCK.monotonic() - asked
         assert row is not None
-        rules = hba.rules(connection)
+        rules = hba_rules(connection)
         slots = tuple(Slot(**r) for r in cursor.execute(query("slots")))
         pending = tuple(Pending(**r) for r in cursor.execute(query("pending")))
         collations = differing_collations(connection)
@@ -68,3 +68,19 @@ def _application(endpoint: Endpoint, login: Login) -> tuple[set[str], dict[str, 
     except ConnectionFailed as error:
         # The database may allow no connections (ALLOW_CONNECTIONS false); then its collations do not matter.
         return set(), {"closed": error.message}
+
+
+def hba_rules(connection: BoundedConnection) -> tuple[Rule, ...]:
+    """The lines, in order. Raises the driver's errors."""
+    with connection.cursor(row_factory=dict_row) as cursor:
+        return tuple(Rule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
+
+
+def is_disk_full(endpoint: Endpoint, admin: Login) -> bool:
+    """Whether the server says so; False if it does not answer, which the next observation reports."""
+    try:
+        with connected(endpoint, admin) as link:
+            link.execute(query("room"))
+    except Unanswered as error:
+        return error.code == DISK_FULL
+    return False

@@ -8,9 +8,9 @@ import psycopg
 from psycopg import sql
 
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
-from haop.postgres.answers import reason
+from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.errors import reason
 from haop.postgres.loading_role import Loader
 from haop.postgres.manifest import RELATIONS, Item, Manifest
 from haop.postgres.printed import Printed

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from psycopg import sql
 
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
-from haop.postgres import scram
+from haop.model.service import Endpoint
+from haop.postgres import roles as scram
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.postgres.manifest import RELATIONS, Manifest
 from haop.postgres.queries import query

@@ -3,8 +3,8 @@
 import re
 from dataclasses import replace
 
-from haop.model.derived import POOLER
-from haop.model.endpoint import Endpoint
+from haop.model.authentication import POOLER
+from haop.model.service import Endpoint
 from haop.postgres import roles
 from haop.postgres.connection import Login, connected
 from haop.postgres.queries import query

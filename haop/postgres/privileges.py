@@ -7,7 +7,7 @@ from psycopg.rows import dict_row
 
 from haop.errors import ConnectionFailed
 from haop.model.checking import RoleFacts
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
 from haop.postgres.queries import query
 

@@ -11,11 +11,11 @@ from typing import Self
 import psycopg
 from psycopg import pq
 
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.postgres.answers import Unanswered, ended, failed
+from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, opened
+from haop.postgres.errors import Unanswered, ended, failed
 from haop.postgres.queries import query
 
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import psycopg
 
 from haop.errors import ConnectionFailed, DeadlineExceeded
-from haop.model.endpoint import Endpoint
-from haop.model.hba import Rule
-from haop.postgres import hba, replication
-from haop.postgres.answers import reason
+from haop.model.diagnosis import Rule
+from haop.model.service import Endpoint
+from haop.postgres import examine, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.errors import reason
 from haop.postgres.queries import query
 from haop.system.waiting import wait_until
 
@@ -101,7 +101,7 @@ def rules(endpoint: Endpoint, login: Login) -> tuple[Rule, ...]:
         ConnectionFailed: the server did not answer.
     """
     with connected(endpoint, login) as link:
-        return hba.rules(link)
+        return examine.hba_rules(link)
 
 
 def databases(endpoint: Endpoint, login: Login) -> tuple[tuple[str, bool], ...]:

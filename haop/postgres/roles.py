@@ -1,14 +1,38 @@
-"""Creates missing roles and the application's database, and applies changes of `.env` and `haop.toml`."""
+"""Roles and the application's database: creates them, sets SCRAM passwords, checks their access."""
 
-from collections.abc import Mapping
+import hashlib
+import hmac
+import os
+import re
+import stringprep
+import unicodedata
+from base64 import b64decode, b64encode
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 
 from psycopg import sql
 
-from haop.postgres import scram
-from haop.postgres.connection import BoundedConnection
+from haop.model.service import Endpoint
+from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.postgres.queries import query
 
 READER = "haop_reader"  # can read all tables; not a superuser
+
+_ITERATIONS = 4096
+_SHAPE = re.compile(r"SCRAM-SHA-256\$(\d+):([A-Za-z0-9+/=]+)\$[A-Za-z0-9+/=]+:[A-Za-z0-9+/=]+")
+# Forbidden characters in the result (RFC 4013, 2.3 and 2.5).
+_FORBIDDEN = (
+    stringprep.in_table_c12,
+    stringprep.in_table_c21_c22,
+    stringprep.in_table_c3,
+    stringprep.in_table_c4,
+    stringprep.in_table_c5,
+    stringprep.in_table_c6,
+    stringprep.in_table_c7,
+    stringprep.in_table_c8,
+    stringprep.in_table_c9,
+    stringprep.in_table_a1,
+)
 
 
 def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, str]], *, adopted: bool = False) -> None:
@@ -23,7 +47,7 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
     _disable_logging(connection)
     connection.execute("SELECT set_config('haop.adopted', %s, false)", ["on" if adopted else "off"])
     for purpose, (name, password) in roles.items():
-        for setting, value in ((purpose, name), (f"{purpose}_verifier", scram.verifier(password))):
+        for setting, value in ((purpose, name), (f"{purpose}_verifier", verifier(password))):
             connection.execute("SELECT set_config('haop.' || %s, %s, false)", [setting, value])
     connection.execute(query("roles"))
 
@@ -31,7 +55,7 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
 def ensure_reader(connection: BoundedConnection, password: str) -> None:
     """Create `READER` if it is missing, and allow it to connect to every database."""
     _disable_logging(connection)
-    connection.execute("SELECT set_config('haop.verifier', %s, false)", [scram.verifier(password)])
+    connection.execute("SELECT set_config('haop.verifier', %s, false)", [verifier(password)])
     connection.execute(query("reader"))
 
 
@@ -45,7 +69,7 @@ def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]
     for name in changed:
         # Do not wait for a synchronous standby: it may need this password to connect.
         connection.execute("SET synchronous_commit = local")
-        kept = sql.Literal(scram.verifier(passwords[name]))
+        kept = sql.Literal(verifier(passwords[name]))
         connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), kept))
     return changed
 
@@ -63,7 +87,7 @@ def _disable_logging(connection: BoundedConnection) -> None:
 
 
 def _is_current(kept: str, name: str, password: str) -> bool:
-    return scram.is_verifier(kept) and scram.matches(kept, name, password)
+    return is_verifier(kept) and matches(kept, name, password)
 
 
 def ensure_database(connection: BoundedConnection, name: str, owner: str, monitor: str) -> str | None:
@@ -94,3 +118,81 @@ def ensure_database(connection: BoundedConnection, name: str, owner: str, monito
     connection.execute(sql.SQL("REVOKE ALL ON DATABASE {} FROM PUBLIC").format(database))
     connection.execute(sql.SQL("GRANT CONNECT ON DATABASE {} TO {}").format(database, sql.Identifier(monitor)))
     return f"created database {name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Hindrance:
+    """Limits that stop one of haop's roles from connecting, now or later."""
+
+    role: str
+    limits: tuple[str, ...]  # "NOLOGIN", "CONNECTION LIMIT 1", "VALID UNTIL 2026-12-01 00:00 UTC"
+
+
+def is_read_only(endpoint: Endpoint, application: Login) -> bool:
+    """Whether transactions of the application are read-only there, in a session with the application's settings.
+
+    Raises:
+        Unanswered: the application cannot connect.
+    """
+    with connected(endpoint, application) as link:
+        row = link.execute("SHOW transaction_read_only").fetchone()
+        return row is not None and row[0] == "on"
+
+
+def hindrances(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[Hindrance, ...]:
+    """The limits that ALTER ROLE has set for these roles and the replication role; missing roles are skipped."""
+    found = connection.execute(query("hindrances"), {"replicating": replicating, "roles": [*roles, replicating]})
+    return tuple(Hindrance(role, tuple(limits)) for role, limits in found)
+
+
+def free(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[str, ...]:
+    """Remove these limits; returns a text for each role that had any."""
+    found = hindrances(connection, replicating, roles)
+    for each in found:
+        rights = "LOGIN REPLICATION" if each.role == replicating else "LOGIN"
+        statement = sql.SQL("ALTER ROLE {} {} CONNECTION LIMIT -1 VALID UNTIL 'infinity'")
+        connection.execute(statement.format(sql.Identifier(each.role), sql.SQL(rights)))
+    return tuple(f"removed {', '.join(each.limits)} from {each.role}" for each in found)
+
+
+def verifier(password: str) -> str:
+    """A new SCRAM-SHA-256 verifier of a password, with a random salt."""
+    return _verifier(password, os.urandom(16), _ITERATIONS)
+
+
+def matches(kept: str, user: str, password: str) -> bool:
+    """Whether a password matches the stored SCRAM verifier or MD5 hash.
+
+    >>> matches(verifier("secret"), "shop", "secret"), matches("md5" + "0" * 32, "shop", "secret")
+    (True, False)
+    """
+    if kept.startswith("md5"):
+        digest = hashlib.md5((password + user).encode(), usedforsecurity=False)
+        return hmac.compare_digest(kept, f"md5{digest.hexdigest()}")
+    if not (found := _SHAPE.fullmatch(kept)):
+        return False
+    return hmac.compare_digest(kept, _verifier(password, b64decode(found[2]), int(found[1])))
+
+
+def is_verifier(kept: str) -> bool:
+    """Whether a stored password is a SCRAM verifier, so that its role can log in with scram-sha-256."""
+    return bool(_SHAPE.fullmatch(kept))
+
+
+def _prepared(password: str) -> str:
+    """The password after SASLprep (RFC 4013); unchanged if SASLprep forbids it, as in PostgreSQL (saslprep.c)."""
+    if password.isascii():
+        return password
+    spaced = "".join(" " if stringprep.in_table_c12(c) else c for c in password)
+    text = unicodedata.normalize("NFKC", "".join(c for c in spaced if not stringprep.in_table_b1(c)))
+    leftward = [stringprep.in_table_d1(c) for c in text]
+    mixed = any(leftward) and not (leftward[0] and leftward[-1] and not any(map(stringprep.in_table_d2, text)))
+    forbidden = not text or mixed or any(table(c) for table in _FORBIDDEN for c in text)
+    return password if forbidden else text
+
+
+def _verifier(password: str, salt: bytes, iterations: int) -> str:
+    salted = hashlib.pbkdf2_hmac("sha256", _prepared(password).encode(), salt, iterations)
+    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    keys = f"{b64encode(stored).decode()}:{b64encode(hmac.digest(salted, b'Server Key', 'sha256')).decode()}"
+    return f"SCRAM-SHA-256${iterations}:{b64encode(salt).decode()}${keys}"

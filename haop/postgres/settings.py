@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
-from haop.model.settings import Pending
+from haop.model.restarts import Pending
+from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
 from haop.postgres.queries import query
 from haop.system.waiting import wait_until

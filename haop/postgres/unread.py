@@ -3,7 +3,7 @@
 import psycopg
 
 from haop.model.checking import NotRead, Unreadable
-from haop.postgres.answers import reason
+from haop.postgres.errors import reason
 
 GONE = {"42P01", "3F000"}  # undefined_table, invalid_schema_name
 _DAMAGED = {"XX001", "XX002", "58P01", "58030"}  # data_corrupted, index_corrupted, undefined_file, io_error

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 import psycopg
 from psycopg.rows import dict_row
 
-from haop.model.endpoint import Endpoint
 from haop.model.server import Server
+from haop.model.service import Endpoint
 from haop.postgres import observe
-from haop.postgres.answers import Unanswered, failed
 from haop.postgres.connection import BoundedConnection, Login, opened
+from haop.postgres.errors import Unanswered, failed
 from haop.postgres.queries import checkpoints as checkpoints_of
 from haop.postgres.queries import query
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any, Self
 
 from haop.errors import BadConfiguration, Refused
-from haop.model.derived import derived_password
-from haop.model.spec import ClusterSpec
-from haop.model.table import SpecError, nearest
+from haop.model.authentication import derived_password
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError, nearest
 from haop.project import event_log
 from haop.sidecars.registry import KINDS
 from haop.system import privileges

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import Refused
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.project import STATE, Project
 from haop.system import state_file
 

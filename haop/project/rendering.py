@@ -10,12 +10,11 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from haop.model import session
-from haop.model.confirming import quorum
-from haop.model.containers import layout
-from haop.model.endpoint import Endpoint
-from haop.model.parameters import OWN_PARAMETERS
-from haop.model.service import Kind, Service
-from haop.model.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
+from haop.model.config.parameters import OWN_PARAMETERS
+from haop.model.config.sections import layout
+from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
+from haop.model.service import Endpoint, Kind, Service
+from haop.model.sync_standby_names import quorum
 from haop.sidecars.backup import Archive
 from haop.sidecars.registry import KINDS
 from haop.system.resources import shipped

@@ -7,8 +7,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Protocol, TypeAlias, runtime_checkable
 
-from haop.model.endpoint import Endpoint
-from haop.model.service import Ending, Exit, LogLine, Service, ServiceState
+from haop.model.service import Ending, Endpoint, Exit, LogLine, Service, ServiceState
 
 # Announces a step that may take a while; the function that it yields reports progress.
 Step: TypeAlias = Callable[[str], AbstractContextManager[Callable[[str], None]]]

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.runtimes import host_faults
 from haop.runtimes.host_stack import HostStack, on_each
 

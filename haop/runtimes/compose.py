@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
-from haop.model.service import ENDED, Ending, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
 from haop.runtimes import container_logs, container_scripts, container_version, markers, secret_files, selinux
 from haop.runtimes.base import STOP_SECONDS, Step

@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError, Refused
-from haop.model.spec import ClusterSpec, node_image
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.postgres.log import complaints
 from haop.project import CONFIG, Project
 from haop.runtimes import container_version, processes

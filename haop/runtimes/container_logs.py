@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
 from haop.etcd import client
-from haop.model.hosts import VOTER
+from haop.model.config.hosts import VOTER
 from haop.model.service import Ending, LogLine, Problem
 from haop.postgres import log
 

@@ -6,9 +6,9 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError, Refused
-from haop.model.containers import layout
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Service
-from haop.model.spec import ClusterSpec, node_image
 from haop.project import Project
 from haop.runtimes import container_logs, container_version, secret_files
 from haop.runtimes.base import Step

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from haop.model import proof, session
-from haop.model.spec import ClusterSpec
+from haop.model import authentication, session
+from haop.model.config.spec import ClusterSpec
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
 # Ctrl-C goes to psql; the shell keeps running and removes the file.
@@ -35,7 +35,7 @@ def argv(
         "PGPORT": "5432",
         "PGUSER": session.SUPERUSER if superuser else spec.owner,
         "PGDATABASE": spec.database,
-        **proof.variables(f"{secrets}/ca.crt"),
+        **authentication.variables(f"{secrets}/ca.crt"),
         "PGAPPNAME": "haop psql",
         "PGOPTIONS": session.options(settings),
     }

@@ -51,7 +51,7 @@ def run_apart(
         node: whose data are beside the place for data.
         folders: with the script and the passwords, to where the container has them.
     """
-    from haop.docker.apart import run_apart  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.helpers import run_apart  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     assert service.image
     assert service.volume

@@ -5,7 +5,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 from haop.docker.compose import Compose
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.project import ENV, Project
 from haop.runtimes.container_fence import ContainerFence
 from haop.runtimes.container_making import ContainerMaking

@@ -5,8 +5,8 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 from haop.errors import Refused
-from haop.model.containers import layout
-from haop.model.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
+from haop.model.config.sections import layout
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
 from haop.runtimes.base import Step
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
     if not (place := find_data(spec, containers, name, data)):
         return
     if _check_data(spec, containers, name, place) and place != data:
-        from haop.docker.apart import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
+        from haop.docker.helpers import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
 
         with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
             for _ in run_apart(

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 
-from haop.model.hosts import HostSpec
+from haop.model.config.hosts import HostSpec
 from haop.project import Project
 from haop.system import state_file
 

@@ -12,8 +12,8 @@ from pathlib import PurePosixPath
 from haop.errors import HaopError
 from haop.model import admission
 from haop.model.admission import Admitted
-from haop.model.containers import layout
-from haop.model.derived import derived_password
+from haop.model.authentication import derived_password
+from haop.model.config.sections import layout
 from haop.project import Project
 from haop.runtimes.host_stack import FILES, PATRONI, HostStack, on_each, packed
 from haop.system.waiting import wait_until

@@ -36,7 +36,7 @@ def begin(
         Refused: its network is to be cut, and the host is this machine.
         HaopError: the host does not have the node's container, or refuses.
     """
-    from haop.docker import helper  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if cut and (reason := obstacle(stack)):
         raise Refused(reason)
@@ -51,7 +51,7 @@ def begin(
         "self": FAULT,
         "project": stack.containers.project,
     }
-    helper.run(
+    helpers.run(
         stack.containers,
         FAULT,
         found["Config"]["Image"],
@@ -63,9 +63,9 @@ def begin(
 
 def end(stack: HostStack) -> None:
     """Connect the host again, and start what was killed."""
-    from haop.docker import helper  # noqa: PLC0415 - see above
+    from haop.docker import helpers  # noqa: PLC0415 - see above
 
-    helper.end(stack.containers, FAULT)
+    helpers.end(stack.containers, FAULT)
 
 
 def in_force(stack: HostStack) -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from haop.errors import Refused
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.project import CONFIG, Project
 from haop.runtimes.host_stack import HostStack, on_each, packed
 

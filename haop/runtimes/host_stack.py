@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 from haop.errors import HaopError, HostSilent, Refused
 from haop.hosts import reach, sources
 from haop.model import admission
-from haop.model.hosts import VOTER, HostSpec
+from haop.model.config.hosts import VOTER, HostSpec
+from haop.model.config.spec import node_image
 from haop.model.service import Kind, Service
-from haop.model.spec import node_image
 from haop.project import ENV, Project
 from haop.runtimes import container_version, etcd_version, host_watchdog
 from haop.system.clock import SYSTEM_CLOCK

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from haop.errors import Refused
-from haop.model.hosts import WATCHDOG, watchdog_hint
+from haop.model.config.hosts import WATCHDOG, watchdog_hint
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -15,7 +15,7 @@ def require_usable(containers: "Containers", host: str, device: str, image: str)
     Raises:
         Refused: with the commands for that host.
     """
-    from haop.docker.devices import is_writable  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.helpers import is_writable  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if not is_writable(containers, image, device, WATCHDOG):
         raise Refused(

@@ -14,12 +14,10 @@ from typing import TYPE_CHECKING
 from haop.errors import Degraded, HaopError, HostSilent, Refused
 from haop.hosts import reach
 from haop.model import admission
-from haop.model.containers import layout
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import EVERY, VOTER, WATCHER
-from haop.model.placing import ports_on
-from haop.model.service import Ending, Exit, LogLine, Problem, Service, ServiceState, State
-from haop.model.spec import node_image
+from haop.model.config.hosts import EVERY, VOTER, WATCHER, ports_on
+from haop.model.config.sections import layout
+from haop.model.config.spec import node_image
+from haop.model.service import Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
 from haop.runtimes import (
     container_logs,

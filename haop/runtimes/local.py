@@ -16,9 +16,8 @@ from pathlib import Path, PurePosixPath
 import psutil
 
 from haop.errors import CommandFailed, DeadlineExceeded, Refused
-from haop.model.endpoint import Endpoint
-from haop.model.service import Exit, Kind, LogLine, Service, ServiceState, State
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.runtimes import (
     local_exits,

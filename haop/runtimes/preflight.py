@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
-from haop.model.spec import NodeSpec
+from haop.model.config.spec import NodeSpec
 from haop.postgres.binaries import Installation
 from haop.postgres.log import complaints
 from haop.runtimes import private_files, processes

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from haop.errors import HostSilent
-from haop.model.hosts import WATCHER, HostSpec
+from haop.model.config.hosts import WATCHER, HostSpec
 from haop.project import Project
 from haop.runtimes import deployment, host_faults
 from haop.runtimes.host_stack import HostStack, on_each

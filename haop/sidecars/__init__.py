@@ -1,1 +1,1 @@
-"""Sidecars: the services beside the nodes, one module each. See `haop.model.sidecar`."""
+"""Sidecars: the services beside the nodes, one module each. See `haop.model.config.sidecar`."""

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model import passfile
-from haop.model.confirming import ARCHIVE
+from haop.model import authentication
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import SpecError, Table, minutes_or_months
 from haop.model.service import Service, Volume
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import SpecError, Table, minutes_or_months
+from haop.model.sync_standby_names import ARCHIVE
 
 _FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
@@ -80,7 +80,7 @@ class Archive(Sidecar):
         """The service; the repository has the same path inside it, so that a backup is where `haop.toml` says."""
         users = {key: around.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
         lines = [
-            passfile.line(place, user, around.secrets[f"{key}_PASSWORD"])
+            authentication.line(place, user, around.secrets[f"{key}_PASSWORD"])
             for place in around.places
             for key, user in users.items()
         ]

@@ -4,11 +4,19 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model import passfile
-from haop.model.proxy import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME, REPLICA_NAME, TABLE, WAIT_SECONDS, ProxySpec
+from haop.model import authentication
+from haop.model.config.endpoint import (
+    EVERY_ADDRESS,
+    LOOPBACK,
+    PRIMARY_NAME,
+    REPLICA_NAME,
+    TABLE,
+    WAIT_SECONDS,
+    ProxySpec,
+)
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import Table
 from haop.model.service import Service
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import Table
 from haop.system.resources import built, shipped
 
 INNER_PORT = 5432
@@ -121,7 +129,7 @@ def _passfile(around: Surroundings) -> str:
     """The adopted container let psql in without a password."""
     accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
     lines = (
-        passfile.line_of_host(host, user, password)
+        authentication.line_of_host(host, user, password)
         for host in ("localhost", LOOPBACK)
         for user, password in accounts.items()
     )

@@ -4,12 +4,12 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.derived import EXPORTER, METRICS, derived_password
-from haop.model.notify import ADDRESSES, HEARTBEAT
+from haop.model.authentication import EXPORTER, METRICS, derived_password
+from haop.model.config.sections import ADDRESSES, HEARTBEAT
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.spec import NODES_AT_MOST
+from haop.model.config.table import Table
 from haop.model.service import Service, Volume
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.spec import NODES_AT_MOST
-from haop.model.table import Table
 from haop.system.resources import built, shipped
 
 PORT = 9090

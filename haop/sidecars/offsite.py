@@ -7,10 +7,10 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.errors import BadConfiguration
-from haop.model.containers import IMAGE
+from haop.model.config.sections import IMAGE
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import SpecError, Table
 from haop.model.service import Service, Volume
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import SpecError, Table
 from haop.sidecars.backup import Archive
 
 _STORE = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*")

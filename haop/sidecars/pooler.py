@@ -6,10 +6,10 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.derived import POOLER, derived_password
+from haop.model.authentication import POOLER, derived_password
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import SpecError, Table
 from haop.system.resources import built, shipped
 
 PORT = 6432

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.containers import IMAGE
+from haop.model.config.sections import IMAGE
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import Table
 from haop.model.service import HealthCheck, Service, Volume
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import Table
 
 PORT = 6379
 

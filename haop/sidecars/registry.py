@@ -1,6 +1,6 @@
 """The kinds of sidecars, in the order in which they start."""
 
-from haop.model.sidecar import Sidecar
+from haop.model.config.sidecar import Sidecar
 from haop.sidecars.backup import Archive
 from haop.sidecars.endpoint import PrimaryEndpoint, ReplicaEndpoint
 from haop.sidecars.monitoring import Monitoring

@@ -9,11 +9,11 @@ from typing import ClassVar, Self
 from urllib.parse import quote
 
 from haop.errors import BadConfiguration
-from haop.model.containers import FOLDER, IMAGE
-from haop.model.pages import PagesSpec
+from haop.model.config.drills import PagesSpec
+from haop.model.config.sections import FOLDER, IMAGE
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import SpecError, Table
 from haop.sidecars.pooler import PORT as POOLER_PORT
 from haop.sidecars.pooler import Pooler
 from haop.system.resources import shipped

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from haop.backup.service import BackupService
-from haop.model.table import Table
+from haop.model.config.table import Table
 from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.sidecars.backup import Archive

@@ -10,8 +10,8 @@ import pytest
 from haop.engines.streaming import unconfirmed
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
-from haop.model.confirming import ARCHIVE
 from haop.model.lsn import Lsn
+from haop.model.sync_standby_names import ARCHIVE
 from haop.operations import failover, status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up

@@ -16,7 +16,7 @@ import pytest
 import typer.main
 
 from haop.cli.app import app
-from haop.model.spec import POSTGRES_VERSIONS
+from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.operations.cluster import Cluster
 from haop.postgres.binaries import Installation, installation
 from haop.project import load

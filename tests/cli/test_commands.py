@@ -24,7 +24,7 @@ import haop as package
 from haop.cli import healing
 from haop.cli.app import app
 from haop.cli.cluster import consent
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login
 from haop.project import intent, load

@@ -26,7 +26,7 @@ from typer.testing import CliRunner
 from haop.cli import console
 from haop.cli.app import app
 from haop.errors import HaopError
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.operations import psql
 from haop.postgres import binaries
 from haop.runtimes.compose import ComposeRuntime

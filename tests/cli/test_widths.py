@@ -10,10 +10,10 @@ from haop.cli import check_table, drill_report, tables
 from haop.drills.catalogue import drills
 from haop.drills.series import Series
 from haop.model.checking import Check, Checked, Outcome
-from haop.model.endpoint import Endpoint
+from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.model.health import Health
 from haop.model.server import Sender
-from haop.model.spec import ClusterSpec, NodeSpec
+from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.operations.status import Assessment
 from tests.drills.test_past import LOSSY, SEEN, report

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.model.hosts import ETCD_VERSION
+from haop.model.config.hosts import ETCD_VERSION
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

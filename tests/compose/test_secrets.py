@@ -16,11 +16,11 @@ import pytest
 import redis
 
 from haop.errors import HaopError
-from haop.model.spec import NODES_AT_LEAST, NODES_AT_MOST
+from haop.model.config.spec import NODES_AT_LEAST, NODES_AT_MOST
 from haop.operations import render
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
-from haop.postgres.answers import first_response
+from haop.postgres.errors import first_response
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

@@ -11,8 +11,8 @@ from haop.drills.catalogue import drills, find, require_known
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
 from haop.errors import BadConfiguration, Refused
+from haop.model.config.drills import Objectives
 from haop.model.health import Health
-from haop.model.objectives import Objectives
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up

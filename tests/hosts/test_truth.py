@@ -16,7 +16,7 @@ from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import ConnectionFailed, HostSilent
 from haop.etcd import client
 from haop.hosts import reach
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.model.finding import Severity
 from haop.operations import status
 from haop.operations.cluster import Cluster

@@ -10,7 +10,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from haop.errors import HaopError
-from haop.model.table import SpecError, Table
+from haop.model.config.table import SpecError, Table
 from haop.operations import rebuild, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.pooler import Pooled

@@ -23,7 +23,7 @@ from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status, switchover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.postgres import replay
+from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.runtimes.data import Data
 from haop.system.clock import SystemClock
@@ -130,7 +130,7 @@ def test_who_holds_replay_for_a_moment_alone_is_left_alone(shop: Cluster) -> Non
                 support.sql(shop, standby, f"SELECT pg_terminate_backend({pid}, 10000)")
                 super().sleep(seconds)
 
-        assert replay.release(link, Meanwhile()) == 0
+        assert replication.release(link, Meanwhile()) == 0
 
 
 def test_what_is_salvaged_is_replayed_though_replay_was_paused_and_delayed(shop: Cluster) -> None:

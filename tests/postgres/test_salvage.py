@@ -21,7 +21,7 @@ from haop.model.lsn import Lsn
 from haop.model.status import Reachable
 from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.cluster import Cluster
-from haop.postgres import replay, replication
+from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
 from haop.project import load
@@ -303,7 +303,7 @@ def test_what_a_standby_was_lent_is_gone_when_it_starts_anew(shop: Cluster) -> N
     """Haop was killed before the promotion, and the primary came back instead."""
     standby = support.standby_of(shop)
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
-        replay.override(link, "restore_command", "test -f /lent/%f")
+        replication.override(link, "restore_command", "test -f /lent/%f")
     support.by_hand(shop, standby, 'mkdir -p "$PGDATA.lent"')
     shop.runtime.stop(standby)
     shop.runtime.start(shop.engine.services()[standby])

@@ -4,7 +4,7 @@ import pytest
 
 from haop.errors import ConnectionFailed
 from haop.operations.cluster import Cluster
-from haop.postgres import sessions
+from haop.postgres import connection
 from tests import support
 
 
@@ -48,7 +48,7 @@ def prepared(cluster: Cluster) -> list[int]:
 
 
 def test_a_prepared_one_waits_for_the_next_operation(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sessions, "_SPARE_SECONDS", 600.0)
+    monkeypatch.setattr(connection, "_SPARE_SECONDS", 600.0)
     [spare] = prepared(shared)
     assert backend(shared) != spare
     assert prepared(shared) == []
@@ -64,6 +64,6 @@ def test_a_prepared_one_is_not_used_if_it_is(shared: Cluster, monkeypatch: pytes
     elif why == "released":
         members.sessions.release(shared.runtime.endpoint("db1"))
     else:
-        monkeypatch.setattr(sessions, "_SPARE_SECONDS", 0.0)
+        monkeypatch.setattr(connection, "_SPARE_SECONDS", 0.0)
     with members.sessions.kept():
         assert backend(shared) != spare

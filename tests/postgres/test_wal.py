@@ -16,8 +16,7 @@ import pytest
 
 from haop.model.lsn import Lsn
 from haop.postgres import control
-from haop.postgres.crc import crc32c
-from haop.postgres.wal import Layout, UnreadableWalError, Wal
+from haop.postgres.wal import Layout, UnreadableWalError, Wal, crc32c
 from haop.runtimes import os_user
 from haop.system.programs import run
 from tests import support

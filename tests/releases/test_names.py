@@ -6,7 +6,7 @@ import re
 import pytest
 
 from haop import __version__
-from haop.model.compatibility import FORMER_EVENTS
+from haop.model.config.sections import FORMER_EVENTS
 from tests.releases import golden
 from tests.releases.versions import CHECKOUT, RELEASES, TODAY, released
 

@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar, Self
 
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import Table
 from haop.model.service import Service
-from haop.model.sidecar import Sidecar, Surroundings
-from haop.model.table import Table
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from haop.adoption import passwords
 from haop.adoption.problems import application, in_place, of_container, of_server
 from haop.adoption.rules import Wanted, carried, decide, replaced
 from haop.model.adoption import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
-from haop.postgres.scram import matches, verifier
+from haop.postgres.roles import matches, verifier
 
 OLD = OldContainer(
     id="1",

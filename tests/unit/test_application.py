@@ -9,8 +9,8 @@ from haop.drills.application import Application, measure_pages
 from haop.drills.ledger import Ledger, Page, WriteTarget
 from haop.model.application import judge
 from haop.model.checking import Outcome
-from haop.model.endpoint import Endpoint
-from haop.model.pages import usable
+from haop.model.config.drills import usable
+from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from tests.observed import NOW, cluster, primary, standby
 

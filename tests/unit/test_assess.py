@@ -7,14 +7,12 @@ from typing import Any
 
 import pytest
 
+from haop.model.config.spec import ClusterSpec, Durability
 from haop.model.health import Health, assess, health
 from haop.model.lsn import Lsn
-from haop.model.probe import NoAnswer
-from haop.model.refusing import FULL
 from haop.model.server import Archiving, Fork
 from haop.model.service import ServiceState, State
-from haop.model.spec import ClusterSpec, Durability
-from haop.model.status import ClusterStatus
+from haop.model.status import FULL, ClusterStatus, NoAnswer
 from haop.sidecars.backup import Archive
 from tests.observed import cluster, fenced, finding_codes, haop_toml, primary, slot, standby, stopped, unreachable
 

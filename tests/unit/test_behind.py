@@ -8,8 +8,8 @@ import pytest
 from haop.engines.streaming import unconfirmed
 from haop.errors import HaopError
 from haop.model.behind import Behind
+from haop.model.config.spec import ClusterSpec
 from haop.model.lsn import Lsn
-from haop.model.spec import ClusterSpec
 from haop.project import Project
 
 ALL = frozenset({"db1", "db2", "db3"})

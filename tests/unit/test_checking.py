@@ -16,7 +16,7 @@ from haop.model.checking import (
     judge_role,
     judge_tables,
 )
-from haop.model.hba import Rule, judge_rules
+from haop.model.diagnosis import Rule, judge_rules
 from haop.model.lsn import Lsn
 from tests.observed import NOW
 

@@ -1,7 +1,7 @@
 """What comparing costs haop itself, with no server there."""
 
 from haop.model.checking import NotRead, TableName
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 from haop.postgres.comparing import TableComparison
 from haop.postgres.connection import Login
 

@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, Phase, example, given, seed, settings
 from hypothesis import strategies as st
 
 from haop.guard.observations import Miss
-from haop.model.probe import NoAnswer
+from haop.model.status import NoAnswer
 from tests.conftest import SEED
 from tests.unit.world import COMMAND, NO_WAL, PRIMARY, STANDBY, STEP, Guard, Server, World
 

@@ -8,10 +8,10 @@ import pytest
 from haop.engines.streaming.candidate import candidate
 from haop.engines.streaming.planning import plan_up
 from haop.errors import NoPrimary, Refused
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
 from haop.model.service import ServiceState
-from haop.model.spec import ClusterSpec
 from haop.model.status import NodeStatus
-from haop.model.table import SpecError
 from haop.sidecars.registry import KINDS
 from tests.observed import ABSENT, FENCED, RUNNING, STOPPED, cluster, primary, standby, stopped
 

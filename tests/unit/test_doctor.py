@@ -16,17 +16,27 @@ from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.examination import REGISTRY, judge
 from haop.doctor.facts import Facts, GitSeen, ProjectSeen, StackSeen
-from haop.model.containers import ComposeSpec
-from haop.model.diagnosis import Diagnosis, Gap, Outcome
-from haop.model.examined import ContainerSeen, MachineSeen, MountSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
+from haop.model.config.hosts import HostSpec, HostsSpec
+from haop.model.config.sections import ComposeSpec
+from haop.model.config.spec import Durability, NodeSpec
+from haop.model.diagnosis import (
+    ContainerSeen,
+    Diagnosis,
+    Gap,
+    MachineSeen,
+    MountSeen,
+    Outcome,
+    OutlookSeen,
+    PlaceSeen,
+    Rule,
+    ServerSeen,
+    VoterSeen,
+)
 from haop.model.finding import Finding, Severity
-from haop.model.hba import Rule
 from haop.model.health import Health
-from haop.model.hosts import HostSpec, HostsSpec
-from haop.model.settings import Pending
-from haop.model.spec import Durability, NodeSpec
+from haop.model.restarts import Pending
 from haop.operations.status import Assessment
-from haop.postgres.answers import reason
+from haop.postgres.errors import reason
 from haop.project import Project, Secrets
 from haop.sidecars.backup import Archive
 from haop.sidecars.redis import Redis

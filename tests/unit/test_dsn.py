@@ -15,7 +15,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from haop.errors import Refused
 from haop.model import dsn
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 
 HOSTS = (Endpoint("db1", 5432), Endpoint("db2", 5433))
 

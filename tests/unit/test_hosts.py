@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from haop.model.spec import ClusterSpec
-from haop.model.table import SpecError
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
 
 HEAD = """
 [cluster]

@@ -16,7 +16,7 @@ from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Moment, Outcome, Page,
 from haop.drills.measure import Measurement, acknowledged_per_bucket, measure
 from haop.drills.verdict import Word, judge
 from haop.errors import HaopError
-from haop.model.objectives import Objectives
+from haop.model.config.drills import Objectives
 
 ACK, REFUSED, UNKNOWN = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.INDETERMINATE
 FAULT, END = 10.0, 13.5

@@ -9,7 +9,7 @@ from haop.errors import Refused
 from haop.hosts.sources import is_direct
 from haop.model import admission, firewall
 from haop.model.admission import Entry
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.operations.initialise import Wishes, specification
 from haop.project import rendering
 from haop.runtimes.container_version import obstacle

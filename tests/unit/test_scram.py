@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from haop.postgres.scram import is_verifier, matches, verifier
+from haop.postgres.roles import is_verifier, matches, verifier
 
 
 @pytest.fixture(scope="module")

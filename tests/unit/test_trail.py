@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.operations import logs
 from haop.project import Project, event_log
 from tests.support import bytes_read

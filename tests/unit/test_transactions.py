@@ -11,7 +11,7 @@ from haop.drills.ledger import Ledger, Log, Outcome
 from haop.drills.measure import measure
 from haop.drills.transactions import Effects, effects, lists_of
 from haop.drills.verdict import judge
-from haop.model.objectives import Objectives
+from haop.model.config.drills import Objectives
 
 Lists = dict[int, list[int]]
 

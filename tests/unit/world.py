@@ -24,9 +24,9 @@ from haop.guard.observations import (
     View,
     apply,
 )
-from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import Exit, State
+from haop.model.status import NoAnswer
 
 STEP = 0.125
 PRIMARY, STANDBY = "primary", "standby"

@@ -6,9 +6,8 @@ from functools import partial
 
 from haop.doctor.checks.settings import is_loopback
 from haop.doctor.facts import Facts
-from haop.model.containers import layout
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
-from haop.model.examined import ContainerSeen, MountSeen
+from haop.model.config.sections import layout
+from haop.model.diagnosis import Check, ContainerSeen, Gap, Group, MountSeen, Results, checking, error, info, warning
 from haop.sidecars.endpoint import PrimaryEndpoint
 from haop.sidecars.registry import keeping_data
 

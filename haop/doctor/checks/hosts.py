@@ -3,10 +3,9 @@
 from functools import partial
 
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
-from haop.model.examined import VoterSeen
-from haop.model.hosts import PACES, VOTER, watchdog_hint
-from haop.model.spec import Durability
+from haop.model.config.hosts import PACES, VOTER, watchdog_hint
+from haop.model.config.spec import Durability
+from haop.model.diagnosis import Check, Gap, Group, Results, VoterSeen, checking, error, info, warning
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
 _SLOW_DISK_SECONDS = 0.01  # at most, says etcd's documentation, "Hardware recommendations"

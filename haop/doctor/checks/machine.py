@@ -4,8 +4,18 @@ from collections import defaultdict
 from functools import partial
 
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, warning
-from haop.model.examined import ContainerSeen, PlaceSeen, ServerSeen
+from haop.model.diagnosis import (
+    Check,
+    ContainerSeen,
+    Gap,
+    Group,
+    PlaceSeen,
+    Results,
+    ServerSeen,
+    checking,
+    error,
+    warning,
+)
 
 _check = partial(checking, Group.MACHINE)
 

@@ -4,13 +4,11 @@ from collections.abc import Iterator
 from functools import partial
 
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, warning
-from haop.model.examined import ServerSeen
-from haop.model.hba import Rule
+from haop.model.config.spec import slot_of
+from haop.model.diagnosis import Check, Gap, Group, Results, Rule, ServerSeen, checking, error, warning
 from haop.model.server import Slot
-from haop.model.spec import slot_of
-from haop.postgres import scram
-from haop.postgres.answers import REJECTED
+from haop.postgres import roles
+from haop.postgres.errors import REJECTED
 from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)
@@ -91,11 +89,11 @@ def password_differs(facts: Facts) -> Results:
         if role not in primary.verifiers:
             continue
         verifier = primary.verifiers[role]
-        if not scram.is_verifier(verifier):
+        if not roles.is_verifier(verifier):
             yield error(
                 f"the password of {role} is not stored as SCRAM: the role cannot log in", hint="set it again: haop up"
             )
-        elif not scram.matches(verifier, role, password):
+        elif not roles.matches(verifier, role, password):
             yield error(f"the password of {role} does not match {key} in .env", hint="set the one in .env: haop up")
 
 

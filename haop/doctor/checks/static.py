@@ -7,8 +7,8 @@ from functools import partial
 from haop.backup.commands import keep_findings
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
+from haop.model.config.spec import ClusterSpec, Durability, node_image
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom, checking, error, info, warning
-from haop.model.spec import ClusterSpec, Durability, node_image
 from haop.operations import discarded_wal, orphans
 
 _check = partial(checking, Group.PROJECT)

@@ -6,8 +6,8 @@ from pkgutil import iter_modules
 
 from haop.drills.catalogue.base import Drill
 from haop.errors import BadConfiguration, Refused
-from haop.model.objectives import Objectives
-from haop.model.table import nearest
+from haop.model.config.drills import Objectives
+from haop.model.config.table import nearest
 
 
 @cache

@@ -11,9 +11,8 @@ from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError
 from haop.etcd import https
 from haop.etcd.https import Answer
-from haop.model.endpoint import Endpoint
 from haop.model.server import Role
-from haop.model.service import Service, State
+from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.patroni.shared_lock import SharedLock
 from haop.project import actor, moved

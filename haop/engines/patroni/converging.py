@@ -22,9 +22,8 @@ from haop.engines.patroni import (
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
-from haop.model.refusing import FULL, no_primary_error, remedy
 from haop.model.service import Kind, Service, State
-from haop.model.status import ClusterStatus, Unreachable
+from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, remedy
 from haop.postgres import settings
 from haop.project import guard_hold
 from haop.project.audit import record

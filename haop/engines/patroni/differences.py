@@ -7,9 +7,9 @@ from haop.engines.patroni import stored, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostSilent
 from haop.etcd import client
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
-from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Unreachable
 from haop.patroni import etcd_members
 from haop.runtimes import shared_files

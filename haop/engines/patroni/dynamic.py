@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import PACES
-from haop.model.spec import ClusterSpec, Durability, slot_of
+from haop.model.config.hosts import PACES
+from haop.model.config.spec import ClusterSpec, Durability, slot_of
+from haop.model.service import Endpoint
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {

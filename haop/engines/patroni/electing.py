@@ -16,7 +16,7 @@ from haop.engines.patroni.stored import Stored
 from haop.engines.patroni.survey import Survey, survey
 from haop.errors import DeadlineExceeded, NoPrimary, Refused
 from haop.etcd import client
-from haop.model.hosts import PROXY, VOTER, WATCHER
+from haop.model.config.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
 from haop.project.audit import record
 from haop.runtimes import deployment

@@ -6,7 +6,7 @@ from haop.engines.patroni import voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import Refused
 from haop.etcd import client
-from haop.model.hosts import VOTER
+from haop.model.config.hosts import VOTER
 from haop.model.service import Service, State
 from haop.patroni import etcd_members
 from haop.patroni.etcd_members import Member

@@ -18,7 +18,7 @@ from haop.engines.patroni.moves import await_primary
 from haop.engines.patroni.stored import Stored
 from haop.errors import ConnectionFailed, HostSilent, Refused
 from haop.etcd import client
-from haop.model.hosts import VOTER
+from haop.model.config.hosts import VOTER
 from haop.model.service import State
 from haop.project.audit import audited
 from haop.runtimes import deployment

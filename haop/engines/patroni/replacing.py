@@ -10,11 +10,10 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converging import Converging
 from haop.engines.patroni.dynamic import standby_of
 from haop.errors import HaopError, Refused
-from haop.model.containers import layout
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import PACES
+from haop.model.config.hosts import PACES
+from haop.model.config.sections import layout
 from haop.model.lsn import Lsn
-from haop.model.service import Kind
+from haop.model.service import Endpoint, Kind
 from haop.model.status import ClusterStatus
 from haop.postgres import control, replication
 from haop.postgres.connection import connected

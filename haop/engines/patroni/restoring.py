@@ -13,7 +13,7 @@ from haop.engines.patroni.dynamic import dynamic
 from haop.engines.patroni.survey import run_beside
 from haop.errors import HaopError
 from haop.etcd import client
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.model.service import State
 from haop.postgres import control
 from haop.runtimes.base import RESTORED

@@ -9,14 +9,13 @@ from typing import Any
 
 from haop.engines.patroni.dynamic import dynamic, standby_of
 from haop.etcd import https
-from haop.model import admission, passfile
-from haop.model.containers import layout
-from haop.model.derived import METRICS, derived_password
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import ETCD_VERSION, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
-from haop.model.proxy import EVERY_ADDRESS, WAIT_SECONDS
-from haop.model.service import Kind, Service, Volume
-from haop.model.spec import ClusterSpec, Durability, NodeSpec, node_image
+from haop.model import admission, authentication
+from haop.model.authentication import METRICS, derived_password
+from haop.model.config.endpoint import EVERY_ADDRESS, WAIT_SECONDS
+from haop.model.config.hosts import ETCD_VERSION, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
+from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.postgres import queries
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.host_init_scripts import FAILURE
@@ -153,7 +152,7 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
     return {
         **rendering.new_cluster(spec, dynamic(spec)["postgresql"]["parameters"], values),
         "owner_password": secrets.database_password,
-        "passfile": "".join(f"{passfile.line_of_host('localhost', *account)}\n" for account in accounts.values()),
+        "passfile": "".join(f"{authentication.line_of_host('localhost', *account)}\n" for account in accounts.values()),
     }
 
 

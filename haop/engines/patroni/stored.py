@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.first_node import Memory
 from haop.etcd import client
-from haop.model.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec
 
 _MEMBERS = "members/"
 

@@ -5,11 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
-from haop.docker.apart import run_apart
+from haop.docker.helpers import run_apart
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.first_node import Data
 from haop.errors import HaopError, HostSilent
-from haop.model.containers import layout
+from haop.model.config.sections import layout
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.postgres import control

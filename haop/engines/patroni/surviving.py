@@ -9,7 +9,7 @@ from haop.engines.patroni import etcd_start, voting
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed
 from haop.etcd import client
-from haop.model.hosts import PACES, VOTER
+from haop.model.config.hosts import PACES, VOTER
 from haop.model.service import State
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

@@ -9,9 +9,8 @@ from haop.errors import ConnectionFailed, Refused
 from haop.etcd import client
 from haop.etcd.client import Condition
 from haop.etcd.https import SECONDS
-from haop.model.endpoint import Endpoint
 from haop.model.finding import Finding, Severity
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -9,9 +9,8 @@ from typing import Any
 
 from haop.engines.patroni.control import PatroniNodes
 from haop.etcd import client
-from haop.model.endpoint import Endpoint
-from haop.model.hosts import VOTER
-from haop.model.service import Service
+from haop.model.config.hosts import VOTER
+from haop.model.service import Endpoint, Service
 from haop.system.waiting import wait_until
 
 SETTINGS = PurePosixPath("etcd.yaml")

@@ -1,9 +1,8 @@
 """Choose the standby to promote. Pure."""
 
 from haop.errors import NoPrimary, Refused
-from haop.model.refusing import refusal, remedy
-from haop.model.sizes import size
-from haop.model.status import ClusterStatus, Reachable, share_timeline_number
+from haop.model.status import ClusterStatus, Reachable, refusal, remedy, share_timeline_number
+from haop.model.text import size
 
 # Replaying this much takes longer than salvaging a quarter of it.
 MUCH_BYTES = 256 * 2**20

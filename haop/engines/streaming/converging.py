@@ -15,11 +15,9 @@ from haop.engines.streaming.planning import Plan
 from haop.engines.streaming.rejoining import rejoin
 from haop.engines.streaming.survey import survey
 from haop.errors import HaopError
-from haop.model.probe import NoAnswer
-from haop.model.refusing import FULL, no_primary_error
 from haop.model.server import Role
 from haop.model.service import Service, State
-from haop.model.status import ClusterStatus, Unreachable
+from haop.model.status import FULL, ClusterStatus, NoAnswer, Unreachable, no_primary_error
 from haop.postgres import replication
 from haop.project import guard_hold, intent
 from haop.runtimes.base import Partitionable

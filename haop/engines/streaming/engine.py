@@ -23,8 +23,8 @@ from haop.engines.streaming.switching import Switchover
 from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
+from haop.model.restarts import Restarts
 from haop.model.service import Service, State
-from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK

@@ -13,10 +13,10 @@ from haop.engines.streaming.candidate import candidate, ready_sooner
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
 from haop.errors import HaopError, Refused
-from haop.model.confirming import ARCHIVE
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
+from haop.model.sync_standby_names import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project.audit import record

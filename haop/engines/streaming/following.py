@@ -3,10 +3,9 @@
 from haop.engines.streaming import node_log, upstream
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NoPrimary
-from haop.model.probe import NoAnswer
 from haop.model.server import Role
 from haop.model.service import State
-from haop.model.status import ClusterStatus, Reachable, Unreachable
+from haop.model.status import ClusterStatus, NoAnswer, Reachable, Unreachable
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

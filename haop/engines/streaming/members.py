@@ -12,15 +12,20 @@ from haop.engines.streaming.archived import ArchivedWal
 from haop.engines.streaming.promotions import Promotions
 from haop.engines.streaming.services import service
 from haop.errors import HaopError, Refused
-from haop.model.confirming import ARCHIVE, possible
-from haop.model.refusing import no_primary_error
 from haop.model.server import Role
 from haop.model.service import Service, State
-from haop.model.status import ClusterStatus, Reachable, have_unrelated_timelines, share_timeline_number
-from haop.postgres import control, replay, replication
+from haop.model.status import (
+    ClusterStatus,
+    Reachable,
+    have_unrelated_timelines,
+    no_primary_error,
+    share_timeline_number,
+)
+from haop.model.sync_standby_names import ARCHIVE, possible
+from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
-from haop.postgres.pointing import pointed_at
+from haop.postgres.primary_conninfo import pointed_at
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime, Unattended
 from haop.runtimes.data import Data, KeepsData
@@ -112,7 +117,7 @@ class Members(Nodes):
     def tidy_promotion(self, name: str) -> None:
         """Remove the WAL that a node was given for a promotion, and restore its settings. Safe to repeat."""
         with self.connected(name) as connection:
-            replay.put_back(connection)
+            replication.put_back(connection)
             replication.fill_histories(connection)
         self.data.take_back(name)
 
@@ -180,8 +185,8 @@ class Members(Nodes):
             if not replication.in_recovery(connection):
                 return True
             if SYSTEM_CLOCK.monotonic() < patient_until:
-                replay.wake(connection)
-            elif replay.release(connection):
+                replication.wake(connection)
+            elif replication.release(connection):
                 note("ended sessions that blocked replay", name)
             return False
 

@@ -4,7 +4,7 @@ from haop.engines import passwords, primary_setup
 from haop.engines.streaming.members import Members
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
-from haop.postgres.pointing import followed_by
+from haop.postgres.primary_conninfo import followed_by
 
 
 def converge_passwords(members: Members, primary: BoundedConnection) -> None:

@@ -9,11 +9,10 @@ from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.switching import Switchover
 from haop.errors import HaopError, Refused
-from haop.model import outside
-from haop.model.refusing import no_primary_error
+from haop.model import external_files
+from haop.model.restarts import Restarts
 from haop.model.service import State
-from haop.model.settings import Restarts
-from haop.model.status import ClusterStatus, Reachable
+from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
 from haop.postgres.connection import connected
 from haop.project.audit import record
@@ -168,7 +167,7 @@ def _stop_and_start(members: Members, name: str, progress: Progress) -> None:
     services = members.services()
     outdated = members.runtime.create(services, progress.step)
     if name in outdated:
-        outside.require_own_data(members.spec, members.observe(), {name})
+        external_files.require_own_data(members.spec, members.observe(), {name})
     stopping.stop(members, name)
     if name in outdated:
         members.runtime.create(services, progress.step)

@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from haop.engines.salvaged import Salvage
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.postgres import control, observe, replay, replication
+from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.replication import Advance
 from haop.postgres.wal import Layout, Source, UnreadableWalError, Wal
@@ -70,7 +70,7 @@ def salvage_wal(
             with replication.restoring_from(connection, borrowed):
                 result = _await_replay(connection, result, at.replayed, end, wal)
                 if not result.trouble:  # it has kept the files; its promotion would copy the last one twice more
-                    replay.override(connection, "restore_command", "")
+                    replication.override(connection, "restore_command", "")
         if unreadable and not result.trouble:
             result = replace(result, end=None, trouble=f"another node may have been the last primary: {unreadable}")
     except (HaopError, OSError) as error:
@@ -105,7 +105,7 @@ def _await_replay(connection: BoundedConnection, result: Salvage, reached: Lsn, 
 
     def is_over() -> bool:
         nonlocal reached, since, is_checked, damaged_at
-        replay.release(connection)
+        replication.release(connection)
         now, still_seconds = replication.advance(connection).replayed, SYSTEM_CLOCK.monotonic() - since
         if now > reached:
             reached, since, is_checked = now, SYSTEM_CLOCK.monotonic(), False

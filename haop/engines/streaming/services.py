@@ -3,11 +3,10 @@
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
-from haop.model import passfile
-from haop.model.containers import layout
-from haop.model.endpoint import Endpoint
-from haop.model.service import HealthCheck, Kind, Service, Volume
-from haop.model.spec import ClusterSpec, NodeSpec, node_image
+from haop.model import authentication
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
+from haop.model.service import Endpoint, HealthCheck, Kind, Service, Volume
 from haop.project import Secrets
 
 # To change the volume's owner, and to switch to the user postgres.
@@ -71,7 +70,9 @@ def _secrets(
         own.replication_user: own.replication_password,
         own.rewind_user: own.rewind_password,
     }
-    lines = [passfile.line(place, user, password) for place in places.values() for user, password in accounts.items()]
+    lines = [
+        authentication.line(place, user, password) for place in places.values() for user, password in accounts.items()
+    ]
     secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": own.postgres_password + "\n"}
     if unattended:
         secrets["owner_password"] = own.database_password + "\n"

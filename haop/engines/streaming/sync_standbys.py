@@ -25,13 +25,12 @@ from haop.engines.base import QUIET_SECONDS
 from haop.engines.streaming import unconfirmed
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded
-from haop.model.confirming import ARCHIVE, possible, quorum
-from haop.model.endpoint import Endpoint
+from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.model.server import Sender
-from haop.model.service import State
-from haop.model.spec import Durability
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, Reachable
+from haop.model.sync_standby_names import ARCHIVE, possible, quorum
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.system.clock import SYSTEM_CLOCK

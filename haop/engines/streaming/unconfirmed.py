@@ -12,8 +12,8 @@ from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.behind import Behind
-from haop.model.confirming import ARCHIVE
 from haop.model.lsn import Lsn
+from haop.model.sync_standby_names import ARCHIVE
 from haop.project import Project
 from haop.runtimes import private_files
 from haop.system import state_file

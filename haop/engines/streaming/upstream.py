@@ -5,13 +5,12 @@ from pathlib import PurePosixPath
 
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError
-from haop.model.endpoint import Endpoint
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, history_includes
 from haop.postgres import control, observe
-from haop.postgres.pointing import upstream_in
+from haop.postgres.primary_conninfo import upstream_in
 
 _SETTINGS, _WAL = PurePosixPath("postgresql.auto.conf"), PurePosixPath("pg_wal")
 

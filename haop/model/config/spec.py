@@ -10,19 +10,14 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Self
 
-from haop.model.compatibility import Compatibility
-from haop.model.containers import ComposeSpec
-from haop.model.guard import GuardSpec
-from haop.model.hosts import PROXY, VOTER, WATCHER, HostsSpec
-from haop.model.notify import notifies
-from haop.model.objectives import Objectives
-from haop.model.pages import PAGES, PagesSpec
-from haop.model.parameters import check_limits, check_promise, parameters_from
-from haop.model.placing import check_places, check_sidecars
-from haop.model.proxy import PRIMARY_NAME, REPLICA_NAME, ProxySpec
-from haop.model.proxy import TABLE as ENDPOINT
-from haop.model.sidecar import Sidecar
-from haop.model.table import SpecError, Table
+from haop.model.config.drills import PAGES, Objectives, PagesSpec
+from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
+from haop.model.config.endpoint import TABLE as ENDPOINT
+from haop.model.config.hosts import PROXY, VOTER, WATCHER, HostsSpec, check_places, check_sidecars
+from haop.model.config.parameters import check_limits, check_promise, parameters_from
+from haop.model.config.sections import Compatibility, ComposeSpec, GuardSpec, notifies
+from haop.model.config.sidecar import Sidecar
+from haop.model.config.table import SpecError, Table
 
 POSTGRES_VERSIONS = (15, 16, 17, 18)
 NODES_AT_LEAST, NODES_AT_MOST = 2, 9

@@ -5,9 +5,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.endpoint import Endpoint
-from haop.model.service import Service
-from haop.model.table import Table
+from haop.model.config.table import Table
+from haop.model.service import Endpoint, Service
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@ import re
 from psycopg import ProgrammingError
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from haop.model.endpoint import Endpoint
+from haop.model.service import Endpoint
 
 
 def followed_by(conninfo: str, user: str) -> str | None:

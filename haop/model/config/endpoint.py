@@ -5,7 +5,7 @@ import re
 from dataclasses import dataclass
 from typing import Self
 
-from haop.model.table import SpecError, Table
+from haop.model.config.table import SpecError, Table
 
 TABLE = "endpoint"
 LOOPBACK = "127.0.0.1"

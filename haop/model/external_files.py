@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterator
 from pathlib import PurePosixPath
 
 from haop.errors import Refused
-from haop.model.containers import layout
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.server import Place
-from haop.model.spec import ClusterSpec
 from haop.model.status import ClusterStatus, Reachable
 
 _MOVE = "move its tables: ALTER TABLE ... SET TABLESPACE pg_default; then DROP TABLESPACE {}"

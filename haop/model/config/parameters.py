@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from functools import partial
 
-from haop.model.table import SpecError, Table
+from haop.model.config.table import SpecError, Table
 
 # haop sets these itself: they depend on the node, its paths and its role.
 OWN_PARAMETERS = frozenset({

@@ -7,10 +7,9 @@ from contextlib import suppress
 import psycopg
 
 from haop.errors import ConnectionFailed
-from haop.model.endpoint import Endpoint
-from haop.model.probe import NoAnswer
-from haop.model.refusing import FULL
+from haop.model.service import Endpoint
 from haop.model.startup import LONGEST, FirstWord, first_word, request
+from haop.model.status import FULL, NoAnswer
 
 # psycopg raises a connect_timeout below 2 s to 2 s (libpq's documentation, "connect_timeout").
 CONNECT_SECONDS = 2

@@ -1,0 +1,196 @@
+"""Temporary containers: helpers that remove themselves, programs without a network, probes of devices."""
+
+from collections import deque
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import suppress
+
+from docker.errors import APIError, NotFound
+from docker.types import LogConfig
+
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.engine import translated
+from haop.docker.execution import chunks
+from haop.errors import HaopError, Refused
+from haop.model.config.hosts import SOCKET
+from haop.system.waiting import wait_until
+
+_BEGIN_SECONDS, _END_SECONDS = 15.0, 60.0
+
+_MEMORY = 2**28  # shared, for PostgreSQL
+
+
+def run(
+    containers: Containers, name: str, image: str, argv: Sequence[str], *, socket: str, capabilities: Sequence[str]
+) -> None:
+    """Start it as root in the host's network, with the engine's socket, and wait until it has written a line.
+
+    Args:
+        containers: of the project; the helper is one of them from now on.
+        name: its name as a service.
+        image: that the host has.
+        argv: the program; it removes its container when it has done its work.
+        socket: of the Docker engine, on the host.
+        capabilities: of the kernel that it needs; it has no others.
+
+    Raises:
+        HaopError: it has ended without a line; with its output.
+    """
+    end(containers, name)
+    client, project = containers.client, containers.project
+    labels = {
+        "com.docker.compose.project": project,
+        "com.docker.compose.service": name,
+        "com.docker.compose.oneoff": "False",
+        IDENTITY: containers.identity or "",
+    }
+    with translated(f"run {name}"):
+        host = client.create_host_config(
+            network_mode="host",
+            cap_drop=["ALL"],
+            cap_add=[*capabilities],
+            binds=[f"{socket}:{SOCKET}"],
+            restart_policy={"Name": "unless-stopped"},
+        )
+        made = client.create_container(
+            image,
+            name=f"{project}-{name}-1",
+            entrypoint=[argv[0]],
+            command=[*argv[1:]],
+            user="0",
+            labels=labels,
+            host_config=host,
+        )["Id"]
+        client.start(made)
+
+        def begun() -> bool:
+            output = client.logs(made, stderr=False)
+            if not output and client.inspect_container(made)["RestartCount"]:
+                text = client.logs(made).decode(errors="replace").strip()
+                client.remove_container(made, force=True)
+                raise HaopError(f"{name} failed: {text[-500:]}")
+            return bool(output)
+
+        wait_until(begun, deadline=_BEGIN_SECONDS, pause=0.02, waiting_for=f"{name} to begin")
+
+
+def end(containers: Containers, name: str) -> None:
+    """Have it end now, as after its time, and wait until it is gone."""
+    if not (found := containers.inspect(name)):
+        return
+    with translated(f"end {name}"):
+        with suppress(APIError):  # it may be removing itself
+            containers.client.stop(found["Id"], timeout=int(_END_SECONDS))
+
+        def gone() -> bool:
+            try:
+                state = containers.client.inspect_container(found["Id"])["State"]
+            except NotFound:
+                return True
+            if state["Status"] in {"exited", "dead"}:
+                with suppress(APIError):
+                    containers.client.remove_container(found["Id"], force=True)
+            return False
+
+        wait_until(gone, deadline=_END_SECONDS, pause=0.02, waiting_for=f"{name} to end")
+
+
+def run_apart(
+    containers: Containers,
+    image: str,
+    argv: Sequence[str],
+    say: Callable[[str], None],
+    *,
+    environment: Mapping[str, str],
+    folders: Mapping[str, str],
+    beside: str | None,
+    capabilities: Sequence[str],
+) -> Generator[bytes, None, None]:
+    """Yield what the program prints, as it comes. The container ends with this, and its own data with it.
+
+    Args:
+        containers: of the stack.
+        image: of the container.
+        argv: the program and its arguments.
+        say: gets each line of its errors.
+        environment: of the program.
+        folders: of this machine, to where the program has them; read-only.
+        beside: a service whose volumes it gets, writable.
+        capabilities: of Linux; it has no others.
+
+    Raises:
+        HaopError: it failed, with its last lines.
+    """
+    client, name = containers.client, f"{containers.project}-restore"
+    lines: deque[str] = deque(maxlen=3)
+    with translated(f"run {argv[0]} in a temporary container"):
+        _remove_leftover(containers, name)
+        settings = client.create_host_config(
+            binds=[f"{source}:{target}:ro" for source, target in folders.items()],
+            network_mode="none",
+            volumes_from=[containers.id(beside)] if beside else None,
+            cap_drop=["ALL"],
+            cap_add=[*capabilities],
+            security_opt=["no-new-privileges:true"],
+            shm_size=_MEMORY,
+            log_config=LogConfig(type="none"),
+        )
+        made = client.create_container(
+            image,
+            [*argv[1:]],
+            name=name,
+            entrypoint=[argv[0]],
+            environment=dict(environment),
+            host_config=settings,
+            labels={IDENTITY: containers.identity or ""},
+            stdin_open=True,  # its input ends with this process
+        )["Id"]
+        try:
+            for stream, piece in _started(containers, made):
+                if stream == 1:
+                    yield piece
+                else:
+                    for line in piece.decode(errors="replace").splitlines():
+                        lines.append(line)
+                        say(line)
+            code = client.wait(made)["StatusCode"]
+        finally:
+            client.remove_container(made, force=True, v=True)
+    if code:
+        raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {' / '.join(lines)}")
+
+
+def _remove_leftover(containers: Containers, name: str) -> None:
+    """Remove the container of a haop that was killed; refuse if it still runs."""
+    with suppress(NotFound):
+        if containers.client.inspect_container(name)["State"]["Running"]:
+            raise Refused("another restore is running", hint=f"wait for it, or end it: docker rm --force {name}")
+        containers.client.remove_container(name, v=True)
+
+
+def _started(containers: Containers, made: str) -> Iterator[tuple[int, bytes]]:
+    """Start a container; what it prints, from the beginning, each piece with the number of its stream."""
+    client = containers.client
+    address = f"{client.base_url}/v{client.api_version}/containers/{made}/attach"
+    streams = {"stream": 1, "stdin": 1, "stdout": 1, "stderr": 1}
+    with client.post(address, params=streams, stream=True, timeout=client.timeout) as answer:
+        answer.raise_for_status()
+        client.start(made)
+        yield from chunks(answer)
+
+
+def is_writable(containers: Containers, image: str, device: str, target: str) -> bool:
+    """Whether the host has the device, and the image's user postgres may write it. It is not opened."""
+    client = containers.client
+    with translated(f"examine {device}"):
+        settings = client.create_host_config(devices=[f"{device}:{target}"], cap_drop=["ALL"], network_mode="none")
+        made = client.create_container(
+            image, ["-w", target], entrypoint=["test"], user="postgres", host_config=settings
+        )
+        try:
+            client.start(made["Id"])
+        except APIError:  # Docker looks for the device only now
+            return False
+        else:
+            return not client.wait(made["Id"])["StatusCode"]
+        finally:
+            client.remove_container(made["Id"], force=True, v=True)
