@@ -17,7 +17,7 @@ from haop.errors import CommandFailed, Refused
 from haop.operations.cluster import Cluster
 from haop.operations.initialise import Wishes, initialise
 from haop.project import Project
-from haop.runtimes.compose import ComposeRuntime
+from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 
 MAJOR = 15

@@ -17,7 +17,7 @@ from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.errors import ConnectionFailed, Refused
 from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.waiting import wait_until
@@ -148,7 +148,7 @@ def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
     """
     if shutil.which("pg_autoctl") is None:
         raise Refused("there is no pg_auto_failover", hint="apt-get install postgresql-15-auto-failover")
-    run_as = os_user.choose(None, folder / "db1")
+    run_as = preflight.choose(None, folder / "db1")
     if run_as.switches:
         os.chown(folder, run_as.uid, run_as.gid)
     with ExitStack() as stack:

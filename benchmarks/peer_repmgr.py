@@ -18,7 +18,7 @@ from benchmarks.peer_patroni import HOST, end_leftovers, free_ports
 from haop.errors import Refused
 from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 
@@ -106,7 +106,7 @@ def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: boo
 
 def _prepared(bindir: Path, folder: Path, *, services: bool, automatic: bool) -> RepmgrPeer:
     """Write the configuration, passwords and the `ssh` of the nodes' user."""
-    run_as = os_user.choose(None, folder / "db1")
+    run_as = preflight.choose(None, folder / "db1")
     nodes = {f"db{number}": Endpoint(HOST, port) for number, port in enumerate(free_ports(2), start=1)}
     admin = Login(user="repmgr", password=secrets.token_urlsafe())
     files = {

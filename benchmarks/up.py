@@ -8,7 +8,7 @@ from pathlib import Path
 from benchmarks.figures import record
 from benchmarks.timing import HAOP, in_turn, ratio, wall
 from haop.postgres.binaries import Installation, installations
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from tests import support
 
@@ -46,7 +46,7 @@ def haop_up(root: Path, system: Installation) -> float:
 
 def bare(root: Path, system: Installation) -> float:
     """Seconds of the commands that a person would type, checksums and locale as haop has them."""
-    user = os_user.choose(None, root)
+    user = preflight.choose(None, root)
     root.mkdir()
     if user.switches:
         shutil.chown(root, user.uid, user.gid)

@@ -30,11 +30,11 @@ from haop.operations.up import up
 from haop.postgres.binaries import installation, installations
 from haop.postgres.connection import Login, connected
 from haop.project import load
-from haop.runtimes import os_user, preflight, shared_memory
-from haop.runtimes.compose import ComposeRuntime
-from haop.runtimes.hosts import HostsRuntime
-from haop.runtimes.local import LocalRuntime
-from haop.runtimes.processes import port_holder
+from haop.runtimes.compose.runtime import ComposeRuntime
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.runtimes.local import data, preflight
+from haop.runtimes.local.processes import port_holder
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.progress import UNSEEN, Unseen
@@ -60,7 +60,7 @@ def programs(major: int, run_as: RunAs, folder: Path) -> Path:
 
 def needs_a_copy(major: int) -> bool:
     """Whether the servers' user cannot run that PostgreSQL where it lies, as below a home that only root can enter."""
-    return not _can_run(installation(major, None).bindir, os_user.choose(None, Path("/nonexistent")))
+    return not _can_run(installation(major, None).bindir, preflight.choose(None, Path("/nonexistent")))
 
 
 def _can_run(bindir: Path, run_as: RunAs) -> bool:
@@ -246,7 +246,7 @@ def end(cluster: Cluster) -> None:
         cluster.runtime.down(volumes=True, say=lambda _: None)
         return
     for node in cluster.project.spec.nodes:
-        shared_memory.release(cluster.project.state / "local" / node.name / "data", local(cluster).run_as)
+        data.release(cluster.project.state / "local" / node.name / "data", local(cluster).run_as)
 
 
 def crash(cluster: Cluster) -> None:

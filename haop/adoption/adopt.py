@@ -25,7 +25,7 @@ from haop.postgres import roles as scram
 from haop.postgres.queries import query
 from haop.project import guard_hold, load, locks
 from haop.project.audit import audited
-from haop.runtimes.container_checks import check_settings
+from haop.runtimes.compose.preflight import check_settings
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
 

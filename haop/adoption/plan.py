@@ -17,7 +17,7 @@ from haop.operations.init_defaults import free_ports
 from haop.operations.initialise import check, name_from
 from haop.postgres.queries import query
 from haop.project import CONFIG, rendering
-from haop.runtimes.processes import port_holder
+from haop.runtimes.local.processes import port_holder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -62,7 +62,7 @@ def _shares_disk(cluster: Cluster, repository: str) -> bool:
     if not spec.places:
         # Docker's default place; if its data are elsewhere, this says nothing.
         return shares_disk(repository, Path("/var/lib/docker") if spec.in_containers else cluster.project.state)
-    from haop.runtimes.hosts import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
 
     assert isinstance(runtime, HostsRuntime)
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]

@@ -8,7 +8,7 @@ from haop.errors import HostSilent, Refused
 from haop.model.config.sections import layout
 from haop.model.service import State
 from haop.operations.cluster import Cluster
-from haop.runtimes.data import KeepsData
+from haop.runtimes.base import KeepsData
 from haop.sidecars.backup import Archive
 
 _MARK = "system_identifier"  # see backup.sh
@@ -58,7 +58,7 @@ def check_on_host(cluster: Cluster) -> None:
     archive, spec = cluster.project.spec.sidecars.get(Archive.name), cluster.project.spec
     if not isinstance(archive, Archive) or not spec.places:
         return
-    from haop.runtimes.hosts import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
 
     assert isinstance(cluster.runtime, HostsRuntime)
     places = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}

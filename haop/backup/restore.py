@@ -17,7 +17,7 @@ from haop.operations import status, up
 from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.project.audit import audited
-from haop.runtimes.data import KeepsData
+from haop.runtimes.base import KeepsData
 from haop.sidecars.backup import Archive
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress

@@ -16,7 +16,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import ENV, STATE, Project
 from haop.project.audit import audited
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def _chmod(project: Project, path: str, mode: int) -> Callable[[], None]:
 
     def change() -> None:
         is_node_file = path.startswith(f"{STATE}/local/")
-        with os_user.of(project).files() if is_node_file else nullcontext():
+        with preflight.of(project).files() if is_node_file else nullcontext():
             (project.root / path).chmod(mode)
 
     return change

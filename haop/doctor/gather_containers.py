@@ -11,7 +11,7 @@ from haop.operations import disks
 from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.project import ENV, Project
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 
 Places: TypeAlias = dict[str, PlaceSeen | Gap]
 ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]

@@ -6,7 +6,6 @@ from typing import Any
 
 from haop.errors import HaopError
 from haop.etcd import client, https
-from haop.hosts import reach
 from haop.model import firewall
 from haop.model.admission import HOST
 from haop.model.config.hosts import is_address, ports_on
@@ -14,7 +13,8 @@ from haop.model.diagnosis import Gap, OutlookSeen, VoterSeen
 from haop.model.service import Endpoint, State
 from haop.operations import disks
 from haop.operations.cluster import Cluster
-from haop.runtimes.hosts import HostsRuntime
+from haop.runtimes.hosts import ssh as reach
+from haop.runtimes.hosts.runtime import HostsRuntime
 
 _SSH = 22
 

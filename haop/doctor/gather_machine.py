@@ -10,7 +10,7 @@ from haop.model.diagnosis import Gap, MachineSeen
 from haop.operations.cluster import Cluster
 from haop.postgres import binaries
 from haop.project import Project
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 
 
 def examine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
@@ -60,6 +60,6 @@ def _docker_machine(project: Project, cluster: Cluster) -> tuple[int, int] | Non
 
 def _missing_programs(project: Project) -> Iterator[tuple[str, str]]:
     try:
-        binaries.installation(project.spec.postgres, project.spec.local.bindir, os_user.of(project))
+        binaries.installation(project.spec.postgres, project.spec.local.bindir, preflight.of(project))
     except HaopError as problem:
         yield problem.message, problem.hint or ""

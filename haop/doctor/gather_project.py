@@ -13,7 +13,7 @@ from haop.model.diagnosis import Gap
 from haop.operations import discarded_wal, render
 from haop.operations.cluster import Cluster
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 from haop.sidecars.registry import KINDS
 from haop.system import privileges
 from haop.system.programs import run
@@ -72,7 +72,7 @@ def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[
     if project.spec.runtime != "local":
         return ()
     try:
-        with os_user.of(project).files():
+        with preflight.of(project).files():
             return tuple(read())
     except (HaopError, OSError):  # no user to run the servers as: another check reports it
         return ()

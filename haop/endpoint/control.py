@@ -11,7 +11,7 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.runtimes.base import Repeatable
-from haop.runtimes.processes import port_holder
+from haop.runtimes.local.processes import port_holder
 from haop.sidecars.endpoint import PrimaryEndpoint, ReplicaEndpoint
 from haop.system.waiting import wait_until
 

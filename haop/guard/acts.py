@@ -21,7 +21,7 @@ from haop.model.service import State
 from haop.model.text import elapsed
 from haop.operations.cluster import Cluster
 from haop.project import guard_hold, intent
-from haop.runtimes.data import KeepsData
+from haop.runtimes.base import KeepsData
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)

@@ -144,14 +144,14 @@ class Cluster:
 def _runtime(project: Project, secrets: Secrets) -> Runtime:
     """The runtime that `haop.toml` names. Imports only its libraries, to start faster."""
     if project.spec.runtime == "compose":
-        from haop.runtimes.compose import ComposeRuntime  # noqa: PLC0415 - see above
+        from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
 
         return ComposeRuntime(project, secrets.cluster_id)
     if project.spec.runtime == "hosts":
-        from haop.runtimes.hosts import HostsRuntime  # noqa: PLC0415 - see above
+        from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
 
         return HostsRuntime(project, secrets.cluster_id)
-    from haop.runtimes.local import LocalRuntime  # noqa: PLC0415 - see above
+    from haop.runtimes.local.runtime import LocalRuntime  # noqa: PLC0415 - see above
 
     return LocalRuntime(project.spec, project.state, project.stack)
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap, PlaceSeen
 from haop.operations.cluster import Cluster
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -27,7 +27,7 @@ def place(cluster: Cluster, node: str) -> PlaceSeen | Gap:
 def containers_beside(cluster: Cluster, service: str) -> "Containers":
     """The containers on the host of that service."""
     from haop.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
-    from haop.runtimes.hosts import HostsRuntime  # noqa: PLC0415 - see above
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
 
     if isinstance(cluster.runtime, HostsRuntime):
         return cluster.runtime.containers(service)

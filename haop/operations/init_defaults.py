@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PORT, ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.runtimes.processes import port_holder
+from haop.runtimes.local.processes import port_holder
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.hosts import reach
 from haop.model.config.hosts import HERE, HostSpec, HostsSpec, parse_hosts
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
@@ -18,7 +17,8 @@ from haop.operations.cluster import Cluster
 from haop.operations.init_defaults import choose_runtime, free_ports, new_endpoint, newest_image
 from haop.postgres.binaries import INSTALL_WHEEL, installations
 from haop.project import CONFIG, STATE, Project, load, rendering
-from haop.runtimes.preflight import check_length
+from haop.runtimes.hosts import ssh
+from haop.runtimes.local.preflight import check_length
 from haop.sidecars.endpoint import endpoints
 from haop.sidecars.registry import KINDS
 from haop.system.clock import SYSTEM_CLOCK
@@ -157,7 +157,7 @@ def places(wishes: Wishes) -> HostsSpec:
 def _without_context(host: str) -> str:
     """With the address of a Docker context in place of its name, which only this machine knows."""
     named = re.search(r"(?<==)context:([^,]*)", host)
-    return host.replace(named[0], reach.of_context(named[1])) if named else host
+    return host.replace(named[0], ssh.of_context(named[1])) if named else host
 
 
 def _nodes(wishes: Wishes, places: HostsSpec | None) -> tuple[NodeSpec, ...]:

@@ -4,9 +4,9 @@ from haop.engines import passwords
 from haop.errors import HaopError, Refused
 from haop.project import ENV, Project, certificates
 from haop.project.audit import record
-from haop.runtimes import shared_files
-from haop.runtimes.host_stack import HostStack
-from haop.runtimes.hosts import HostsRuntime
+from haop.runtimes.hosts import shared_files
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.runtimes.hosts.stack import HostStack
 
 
 def join(project: Project) -> str:

@@ -13,7 +13,6 @@ from pathlib import Path
 from haop.control import guarding
 from haop.engines.replaceable import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.hosts import sources
 from haop.model.config.spec import ClusterSpec, slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
@@ -25,8 +24,9 @@ from haop.postgres.connection import connected
 from haop.project import CONFIG, ENV, Project, guard_hold, intent, load, moved, rendering
 from haop.project.audit import audited
 from haop.runtimes.base import Remote
-from haop.runtimes.compose import ComposeRuntime
-from haop.runtimes.hosts import HostsRuntime
+from haop.runtimes.compose.runtime import ComposeRuntime
+from haop.runtimes.hosts import ssh
+from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -252,8 +252,8 @@ def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:
     """Let the copy connect. Containers reach a host that is this machine from their own network, others through NAT."""
     if not isinstance(old.runtime, HostsRuntime) or not (places := old.project.spec.places):
         return
-    addresses = {address for host in places.hosts for address in sources.resolved(host.address)}
-    if isinstance(new.runtime, ComposeRuntime) and sources.routed(addresses) & addresses:
+    addresses = {address for host in places.hosts for address in ssh.resolved(host.address)}
+    if isinstance(new.runtime, ComposeRuntime) and ssh.routed(addresses) & addresses:
         new.runtime.create(new.services(), progress.step)
         old.runtime.admit(new.runtime.stack.containers.subnets(new.project.spec.name))
     else:

@@ -28,7 +28,7 @@ from haop.operations import (
 from haop.operations.cluster import Cluster
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
-from haop.runtimes.data import KeepsData
+from haop.runtimes.base import KeepsData
 from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import IO, TYPE_CHECKING
 
-from haop.runtimes import private_files
+from haop.system import private_files
 from haop.system.privileges import RunAs
 
 if TYPE_CHECKING:

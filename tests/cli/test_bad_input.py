@@ -20,7 +20,7 @@ from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.operations.cluster import Cluster
 from haop.postgres.binaries import Installation, installation
 from haop.project import load
-from haop.runtimes import preflight
+from haop.runtimes.local import preflight
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop

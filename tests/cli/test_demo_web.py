@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from haop.operations import demo_web
-from haop.runtimes.processes import port_holder
+from haop.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop

@@ -29,8 +29,8 @@ from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.operations import psql
 from haop.postgres import binaries
-from haop.runtimes.compose import ComposeRuntime
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.compose.runtime import ComposeRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.sidecars.registry import KINDS
 from haop.system import priority
 from tests.conftest import RUNTIMES, SEED

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from haop.project import Project
-from haop.runtimes.compose import ComposeRuntime
+from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 from tests.backup.support import await_archived, ended_afterwards, take, with_repository
 from tests.compose import stacks

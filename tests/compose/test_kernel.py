@@ -19,7 +19,7 @@ from haop.model.service import State
 from haop.operations import failover
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.runtimes.compose import ComposeRuntime
+from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose

@@ -17,7 +17,7 @@ from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import intent
-from haop.runtimes import processes
+from haop.runtimes.local import processes
 from haop.system import pids
 from tests import support
 from tests.backup.support import archived, take, write

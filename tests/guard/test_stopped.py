@@ -8,7 +8,7 @@ import pytest
 
 from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.runtimes import processes
+from haop.runtimes.local import processes
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support

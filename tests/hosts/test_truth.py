@@ -15,13 +15,13 @@ from haop.engines.patroni import shared_settings
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import ConnectionFailed, HostSilent
 from haop.etcd import client
-from haop.hosts import reach
 from haop.model.config.sections import layout
 from haop.model.finding import Severity
 from haop.operations import status
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
+from haop.runtimes.hosts import ssh
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -142,12 +142,12 @@ def test_an_alias_keeps_its_capitals_and_a_refused_forwarding_is_named(shop, lab
     config.write_text(f"Host {alias}\n HostName {machine.address}\n{known}")
     try:
         with pytest.raises(HostSilent, match="Docker on h1 does not answer"):
-            reach.engine(replace(host, docker=f"{host.docker}/run/no-docker.sock"))
+            ssh.engine(replace(host, docker=f"{host.docker}/run/no-docker.sock"))
         authorized.write_text(f"no-port-forwarding {key}")
         with pytest.raises(HostSilent, match="the ssh server of h1 refuses to forward"):
-            reach.engine(host)
+            ssh.engine(host)
         authorized.write_text(key)
-        assert run(("docker", "-H", reach.engine(host), "info", "--format", "{{.Name}}")).stdout.strip() == "h1"
+        assert run(("docker", "-H", ssh.engine(host), "info", "--format", "{{.Name}}")).stdout.strip() == "h1"
     finally:
         authorized.write_text(key)
         config.unlink()

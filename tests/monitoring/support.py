@@ -18,7 +18,7 @@ from haop.monitoring import prometheus
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
-from haop.runtimes.processes import port_holder
+from haop.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED, require_compose

@@ -14,7 +14,7 @@ from haop.monitoring import prometheus
 from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.project.audit import record
-from haop.runtimes.host_stack import packed
+from haop.runtimes.hosts.stack import packed
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import Monitoring
 from haop.system.waiting import wait_until

@@ -15,7 +15,7 @@ from haop.operations import failover, rejoin, status
 from haop.operations.check import check
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.runtimes import working_directory
+from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
 from tests.postgres.agreement import assert_all_agree
@@ -135,7 +135,7 @@ def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_t
 def serving(cluster: Cluster, node: str) -> object:
     """What serves its data, whatever its marker says."""
     if cluster.project.spec.runtime == "local":
-        return working_directory.server_in(support.local(cluster)._folders.data(node))
+        return processes.server_in(support.local(cluster)._folders.data(node))
     return support.containers(cluster).stack.containers.servers(node)
 
 

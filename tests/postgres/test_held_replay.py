@@ -25,7 +25,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.runtimes.data import Data
+from haop.runtimes.base import Data
 from haop.system.clock import SystemClock
 from haop.system.progress import UNSEEN
 from haop.system.waiting import wait_until

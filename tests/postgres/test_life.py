@@ -22,7 +22,7 @@ from haop.operations.down import down
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import endless_up, support
 from tests.conftest import only_local

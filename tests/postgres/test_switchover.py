@@ -19,7 +19,7 @@ from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import control, drilling
 from haop.project import intent
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support

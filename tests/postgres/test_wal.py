@@ -17,7 +17,7 @@ import pytest
 from haop.model.lsn import Lsn
 from haop.postgres import control
 from haop.postgres.wal import Layout, UnreadableWalError, Wal, crc32c
-from haop.runtimes import os_user
+from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support
 
@@ -30,7 +30,7 @@ class Server:
     def __init__(self, folder: Path, major: int) -> None:
         self.data = folder / "data"
         self.port = support.free_ports(1)
-        self._run_as = os_user.choose(None, folder)
+        self._run_as = preflight.choose(None, folder)
         self._bin = support.programs(major, self._run_as, folder)
         folder.chmod(0o777)
         self._do("initdb", "-D", str(self.data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--wal-segsize=1")

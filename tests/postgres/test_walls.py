@@ -29,7 +29,7 @@ from haop.operations import dsn, status, unit
 from haop.operations.cluster import Cluster
 from haop.postgres.binaries import PROGRAMS, installation
 from haop.project import load
-from haop.runtimes import processes, working_directory
+from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -189,7 +189,7 @@ def test_a_fence_ends_no_process_of_another_user(folder: Path) -> None:
     cluster = support.make_project(folder / "shop")
     others = folder / "others"
     others.mkdir()
-    server = folder / working_directory.SERVER  # what the kernel calls it decides whether it counts as one
+    server = folder / processes.SERVER  # what the kernel calls it decides whether it counts as one
     shutil.copy("/bin/sleep", server)
     data = cluster.project.state / "local" / "db1" / "data"
     data.parent.mkdir(parents=True)

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from haop.model.lsn import Lsn
 from haop.operations.cluster import Cluster
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

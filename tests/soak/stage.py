@@ -18,7 +18,7 @@ from haop.model.service import State
 from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Partitionable
-from haop.runtimes.local import LocalRuntime
+from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

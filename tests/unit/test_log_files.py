@@ -10,7 +10,8 @@ import pytest
 
 from haop.errors import HaopError
 from haop.model.service import LogLine
-from haop.runtimes import log_files, private_files
+from haop.runtimes.local import logs
+from haop.system import private_files
 from haop.system.privileges import RunAs
 from tests.support import bytes_read
 
@@ -36,13 +37,13 @@ def _told(lines: Iterator[LogLine]) -> list[str]:
 
 def _past(home: Path, since: float | None = None) -> list[str]:
     start = None if since is None else _START + timedelta(seconds=since)
-    return _told(log_files.merged(home, ["db1", "db2"], ME, follow=False, since=start))
+    return _told(logs.merged(home, ["db1", "db2"], ME, follow=False, since=start))
 
 
 def test_a_program_that_repeats_itself_is_read_in_one_go(home: Path) -> None:
     """Each line was once joined to all before it: a quarter of a million took longer than anybody waits."""
     (home / "db1" / "log").write_text(_entry(1) + "sh: write error: No space left on device\n" * 250_000)
-    (entry,) = log_files.merged(home, ["db1"], ME, follow=False, since=None)
+    (entry,) = logs.merged(home, ["db1"], ME, follow=False, since=None)
     assert entry.message.count("\n") == 250_000
 
 
@@ -54,7 +55,7 @@ def test_since_reads_no_more_than_it_shows(home: Path) -> None:
         file.write(_entry(3600, "the last, of\nthree\nlines"))
     before = bytes_read()
     assert _past(home, since=60) == ["the last, of\nthree\nlines"]
-    newest = log_files.newest_first(home, "db1", ME)
+    newest = logs.newest_first(home, "db1", ME)
     assert next(newest).message.endswith("the last, of\nthree\nlines")
     assert bytes_read() - before < 4 * 2**20, "of a file of 100 MB"
 
@@ -68,7 +69,7 @@ def test_all_nodes_and_all_that_was_rotated_by_time(home: Path) -> None:
     assert _past(home)[1:] == everything
     assert _past(home, since=2) == everything[1:]
     assert _past(home, since=3.5) == everything[3:]
-    assert _told(islice(log_files.newest_first(home, "db1", ME), 5)) == [
+    assert _told(islice(logs.newest_first(home, "db1", ME), 5)) == [
         "no end",
         "out of place",
         "later",
@@ -80,7 +81,7 @@ def test_all_nodes_and_all_that_was_rotated_by_time(home: Path) -> None:
 def test_following_goes_on_over_a_rotation(home: Path) -> None:
     here = home / "db1" / "log"
     here.write_text(_entry(1, "one"))
-    lines = log_files.merged(home, ["db1"], ME, follow=True, since=None)
+    lines = logs.merged(home, ["db1"], ME, follow=True, since=None)
     shown = (line.message.partition("psql ")[2] or line.message for line in lines)
     assert next(shown) == "one"
     with here.open("a") as before:

@@ -7,7 +7,7 @@ import psutil
 import pytest
 
 from haop.errors import HaopError
-from haop.runtimes import processes, working_directory
+from haop.runtimes.local import processes
 from haop.system.privileges import RunAs
 from tests.clock import FakeClock
 
@@ -20,9 +20,9 @@ class Orphans(FakeClock):
         self.living = list(range(1, count + 1))
         self.killed: list[int] = []
         self.looks = 0
-        monkeypatch.setattr(working_directory, "_pids", lambda: list(range(1, count + 1)))
-        monkeypatch.setattr(working_directory, "_works_in", self._works_in)
-        monkeypatch.setattr(working_directory, "_kill_server", self._kill)
+        monkeypatch.setattr(processes, "_pids", lambda: list(range(1, count + 1)))
+        monkeypatch.setattr(processes, "_works_in", self._works_in)
+        monkeypatch.setattr(processes, "_kill_server", self._kill)
 
     def _works_in(self, pid: int, _folder: object) -> bool:
         self.looks += 1
@@ -43,7 +43,7 @@ def test_four_times_as_many_orphans_cost_four_times_as_many_looks(
     looks = []
     for count in (100, 400):
         orphans = Orphans(count, monkeypatch)
-        working_directory.end_all(tmp_path, os.getuid(), clock=orphans)
+        processes.end_all(tmp_path, os.getuid(), clock=orphans)
         assert orphans.living == []
         assert orphans.killed == list(range(1, count + 1)), "each is signalled once"
         looks.append(orphans.looks)
@@ -57,7 +57,7 @@ def test_who_ends_a_server_goes_ahead_of_others_until_that_is_done(
     monkeypatch.setattr(os, "sched_setscheduler", lambda _pid, policy, _param: asked.append(policy))
     orphans = Orphans(1, monkeypatch)
     with pytest.raises(HaopError, match="process 1 does not exit"):
-        working_directory.end_all(tmp_path, os.getuid(), seconds=-1, clock=orphans)
+        processes.end_all(tmp_path, os.getuid(), seconds=-1, clock=orphans)
     assert asked == [os.SCHED_FIFO, os.sched_getscheduler(0)]
 
 
@@ -69,11 +69,11 @@ def test_where_it_may_not_go_ahead_a_server_is_ended_all_the_same(
 
     monkeypatch.setattr(os, "sched_setscheduler", refuse)
     orphans = Orphans(3, monkeypatch)
-    working_directory.end_all(tmp_path, os.getuid(), clock=orphans)
+    processes.end_all(tmp_path, os.getuid(), clock=orphans)
     assert orphans.living == []
 
 
-@pytest.mark.skipif(not working_directory.HAS_PROC, reason="only there the kernel tells what no clock changes")
+@pytest.mark.skipif(not processes.HAS_PROC, reason="only there the kernel tells what no clock changes")
 def test_a_node_is_found_again_though_the_clock_was_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     record, me = tmp_path / "processes" / "db1.json", RunAs("me", os.getuid(), os.getgid())
     processes.remember(record, os.getpid())

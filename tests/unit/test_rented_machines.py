@@ -6,14 +6,14 @@ import tomllib
 import pytest
 
 from haop.errors import Refused
-from haop.hosts.sources import is_direct
 from haop.model import admission, firewall
 from haop.model.admission import Entry
 from haop.model.config.spec import ClusterSpec
 from haop.operations.initialise import Wishes, specification
 from haop.project import rendering
-from haop.runtimes.container_version import obstacle
-from haop.runtimes.etcd_version import require_not_older
+from haop.runtimes.compose.preflight import obstacle
+from haop.runtimes.hosts.ssh import is_direct
+from haop.runtimes.hosts.stack import require_not_older
 from tests.unit.test_hosts import changed, document
 
 HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")

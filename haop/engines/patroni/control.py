@@ -16,7 +16,7 @@ from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.patroni.shared_lock import SharedLock
 from haop.project import actor, moved
-from haop.runtimes.hosts import HostsRuntime
+from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

@@ -12,7 +12,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.patroni import etcd_members
-from haop.runtimes import shared_files
+from haop.runtimes.hosts import shared_files
 
 _SECONDS = 1.0
 

@@ -19,7 +19,7 @@ from haop.etcd import client
 from haop.model.config.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
 from haop.project.audit import record
-from haop.runtimes import deployment
+from haop.runtimes.hosts import deployment
 from haop.sidecars import registry
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

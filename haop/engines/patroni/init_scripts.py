@@ -4,7 +4,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Unreachable
-from haop.runtimes import host_init_scripts
+from haop.runtimes.hosts import init_scripts
 
 
 def require_no_failure(nodes: PatroniNodes, observed: ClusterStatus) -> None:
@@ -18,7 +18,7 @@ def require_no_failure(nodes: PatroniNodes, observed: ClusterStatus) -> None:
     if not all(isinstance(node, Unreachable) for node in known):
         return
     for node in known:
-        if reason := host_init_scripts.failure(nodes.project, runtime.containers(node.name), node.name):
+        if reason := init_scripts.failure(nodes.project, runtime.containers(node.name), node.name):
             for each in known:
                 runtime.stop(each.name)
             raise HaopError(f"{node.name}: {reason}", hint=f"haop logs --node {node.name}; then: haop up")

@@ -21,8 +21,8 @@ from haop.etcd import client
 from haop.model.config.hosts import VOTER
 from haop.model.service import State
 from haop.project.audit import audited
-from haop.runtimes import deployment
-from haop.runtimes.host_stack import FILES
+from haop.runtimes.hosts import deployment
+from haop.runtimes.hosts.stack import FILES
 from haop.system.progress import Progress
 
 _HOSTS = "hosts"  # the key of the deployment in etcd, for other operators

@@ -18,7 +18,7 @@ from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.postgres import queries
 from haop.project import Secrets, certificates, rendering
-from haop.runtimes.host_init_scripts import FAILURE
+from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.sidecars.backup import Archive
 from haop.sidecars.monitoring import GATHERED, Monitoring
 from haop.system.resources import shipped

@@ -9,7 +9,7 @@ from haop.model.lsn import Lsn
 from haop.postgres import control
 from haop.postgres.replication import Advance
 from haop.postgres.wal import Layout, UnreadableWalError, Wal
-from haop.runtimes.data import Data
+from haop.runtimes.base import Data
 
 _WAL = PurePosixPath("pg_wal")
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from haop.engines.base import Note
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
-from haop.runtimes.data import Data
+from haop.runtimes.base import Data
 
 _LOOK_SECONDS = 0.01  # between two looks at a node that is being fenced
 

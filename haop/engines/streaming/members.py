@@ -27,8 +27,7 @@ from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.primary_conninfo import pointed_at
 from haop.project import Project, Secrets
-from haop.runtimes.base import Runtime, Unattended
-from haop.runtimes.data import Data, KeepsData
+from haop.runtimes.base import Data, KeepsData, Runtime, Unattended
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

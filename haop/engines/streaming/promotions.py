@@ -17,7 +17,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.errors import HaopError
 from haop.model.status import ClusterStatus
-from haop.runtimes.data import Data
+from haop.runtimes.base import Data
 from haop.system import state_file
 
 _LOG = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.replication import Advance
 from haop.postgres.wal import Layout, Source, UnreadableWalError, Wal
-from haop.runtimes.data import Files
+from haop.runtimes.base import Files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

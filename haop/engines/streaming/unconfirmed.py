@@ -15,8 +15,7 @@ from haop.model.behind import Behind
 from haop.model.lsn import Lsn
 from haop.model.sync_standby_names import ARCHIVE
 from haop.project import Project
-from haop.runtimes import private_files
-from haop.system import state_file
+from haop.system import private_files, state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 

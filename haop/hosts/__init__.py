@@ -1,1 +1,0 @@
-"""Other machines: how their Docker engines are reached."""

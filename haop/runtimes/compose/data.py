@@ -1,0 +1,109 @@
+"""The data and fence markers of a stack's nodes, through Docker."""
+
+from collections.abc import Generator, Sequence
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING
+
+from haop.runtimes import fence_marker, kept_wal
+from haop.runtimes.compose.stack import Stack
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_LENT = "lent"  # suffix of a folder beside the data directory
+
+
+class ContainerData:
+    """The files in the nodes' volumes, also while the containers are stopped."""
+
+    def __init__(self, stack: Stack) -> None:
+        self._stack = stack
+        self._kept = stack.data.with_name(f"{stack.data.name}.{kept_wal.FOLDER}")
+        self._lent = stack.data.with_name(f"{stack.data.name}.{_LENT}")
+
+    @property
+    def _containers(self) -> "Containers":
+        return self._stack.containers
+
+    def read(self, name: str, path: PurePosixPath) -> bytes | None:
+        """A file of the data directory."""
+        self._ensure_access(name)
+        return self._containers.read(name, self._stack.data / path)
+
+    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+        """The chunks of a file from an offset on."""
+        self._ensure_access(name)
+        return self._containers.pieces(name, self._stack.data / path, offset)
+
+    def holds(self, name: str, path: PurePosixPath) -> bool:
+        """Whether the file exists."""
+        self._ensure_access(name)
+        return self._containers.size(name, self._stack.data / path) is not None
+
+    def _ensure_access(self, name: str) -> None:
+        """Create the container if haop needs it: Docker gives access to files only through a container."""
+        if not self._containers.host_volume(name, self._stack.data):
+            self._stack.making.ensure(name)
+
+    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
+        """Copy the files to a folder beside the other node's data."""
+        self._containers.copy(name, [self._stack.data / file for file in files], to, self._lent)
+        return self._lent
+
+    def take_back(self, to: str) -> None:
+        """Remove them with a program in that node's container."""
+        if self._containers.inspect(to) and self._containers.size(to, self._lent) is not None:
+            self._containers.execute(to, "rm", "-rf", str(self._lent))
+
+    def collect(self, name: str, into: Path) -> Sequence[str]:
+        """Copy the WAL that the node script has kept beside the data."""
+        if not self._containers.inspect(name):
+            return ()
+        return kept_wal.collect_from_container(self._containers, name, self._kept, into)
+
+    def discard(self, name: str, kept: Sequence[str]) -> None:
+        """Remove kept WAL with a program in the container, if it is running."""
+        kept_wal.discard_in_container(self._containers, name, self._kept, kept)
+
+    def fence(self, name: str, *, damaged: bool = False) -> None:
+        """Disable restarts, kill the container, write the fence marker, flush it: in this order, each verified."""
+        self._stack.making.ensure(name)
+        self._stack.fence.fence(name, damaged=damaged)
+
+    def fence_dead(self, name: str) -> bool:
+        """By the kernel, where it shows the containers' processes."""
+        return self._stack.fence.fence_dead(name)
+
+    def enforce(self, name: str) -> str | None:
+        """Kill every container that runs PostgreSQL on the node's volume."""
+        return self._stack.fence.enforce(name) if self._containers.exists(name) else None
+
+    def readmit(self, name: str, *, rebuild: bool = False) -> None:
+        """Change the marker from "fenced" to "rejoin"; Docker may start the container again."""
+        self._stack.making.ensure(name)
+        self._stack.fence.open_for_rejoin(name, rebuild=rebuild)
+
+    def reinstate(self, name: str) -> None:
+        """Change the marker from "fenced" to "reinstate"; Docker may start the container again."""
+        self._stack.making.ensure(name)
+        self._stack.fence.open_for_reinstatement(name)
+
+    def replace(self, name: str) -> None:
+        """Change the marker to "restored"; the node script does the rest."""
+        self._stack.fence.open_for_restored(name)
+
+    def replacing(self, name: str) -> bool:
+        """According to its marker."""
+        return bool(self._containers.inspect(name)) and self._stack.fence.word(name) == fence_marker.RESTORED
+
+    def rejoining(self, name: str) -> bool:
+        """According to its marker."""
+        return self._stack.runs(name) and fence_marker.is_on_its_way(self._stack.fence.word(name))
+
+    def rebuilding(self, name: str) -> bool:
+        """According to its marker."""
+        return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.word(name))
+
+    def give_back(self, name: str) -> None:
+        """Restore the marker from before the rebuild."""
+        self._stack.fence.give_back(name)

@@ -1,0 +1,174 @@
+"""Fences containers: kills them, marks their data, and prevents their restart."""
+
+import logging
+import os
+import threading
+from collections.abc import Sequence
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
+
+from haop.errors import HaopError
+from haop.model.service import State
+from haop.runtimes import fence_marker
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_LOG = logging.getLogger(__name__)
+
+
+class ContainerFence:
+    """The fence markers of a stack's nodes. Each is in the node's volume, beside the data directory."""
+
+    def __init__(self, containers: "Containers", data: PurePosixPath, nodes: Sequence[str]) -> None:
+        self._containers = containers
+        self._data = data
+        self._marker = data.with_name(f"{data.name}.fence")
+        self._room = data.with_name(f"{data.name}.fence.room")  # reserves disk space for the marker
+        self._replaced = data.with_name(f"{data.name}.replaced")
+        self._nodes = nodes
+        self._writing = threading.RLock()  # `fence` and `fence_dead` may run at the same time
+
+    def keeps_back(self, name: str) -> bool:
+        """Whether the node's marker prevents it from being the primary."""
+        return self._has_marker(name) and fence_marker.keeps_back(self.word(name))
+
+    def _has_marker(self, name: str) -> bool:
+        return self._containers.size(name, self._marker) is not None
+
+    def word(self, name: str) -> str:
+        """The text of the marker; "" if there is none."""
+        size = self._containers.size(name, self._marker)
+        if size is None:  # the usual case, ten times as fast as reading
+            return ""
+        if size > fence_marker.BYTES_AT_MOST:
+            return fence_marker.UNKNOWN
+        return fence_marker.parse((self._containers.read(name, self._marker) or b"").decode(errors="replace").strip())
+
+    def fence(self, name: str, *, damaged: bool) -> None:
+        """Disable restarts, kill the container, write the marker, flush it: in this order, each verified.
+
+        Raises:
+            HaopError: the node is not fenced; do not promote another node.
+        """
+        self._containers.set_restart(name, "no")
+        self._kill(name)
+        self._mark_fenced(name, damaged=damaged)
+        self._seal(name)
+        self._kill(name)  # a container that Docker has restarted meanwhile
+
+    def fence_dead(self, name: str) -> bool:
+        """Write the marker of a node without processes; whether it is fenced now, although Docker is still busy.
+
+        Whatever Docker starts later reads the marker. False: a process may be left, or the disk is out of reach.
+        """
+        if not self._containers.are_shown(self._peers(name)) or not self._containers.has_lost_its_first_process(name):
+            return False
+        if not self._containers.host_volume(name, self._marker):
+            return False
+        self._mark_fenced(name, damaged=False)
+        return self._is_dead(name)  # Docker may have restarted it before the marker was there
+
+    def has_just_ended(self, name: str) -> bool:
+        """Whether a node has ended a moment ago: Docker does not answer about it yet."""
+        return self._containers.has_just_ended(name, self._peers(name))
+
+    def _is_dead(self, name: str) -> bool:
+        return self._containers.shown_dead(name, self._peers(name))
+
+    def _peers(self, name: str) -> Sequence[str]:
+        return [node for node in self._nodes if node != name]
+
+    def intruder(self, name: str) -> str | None:
+        """The container that runs PostgreSQL on a fenced node's data; None if there is none, or no fence."""
+        return self._server(name) if self._is_sealed(name) else None
+
+    def _server(self, name: str) -> str | None:
+        found = self._containers.servers(name)
+        return f"container {' and '.join(found)}" if found else None
+
+    def _is_sealed(self, name: str) -> bool:
+        return fence_marker.requires_seal(self.word(name), lambda: self._is_running(name))
+
+    def _is_running(self, name: str) -> bool:
+        found = self._containers.inspect(name)
+        return found is not None and found["State"]["Running"] and not found["State"]["Restarting"]
+
+    def enforce(self, name: str) -> str | None:
+        """Kill any server on a fenced node's data and seal the data; returns the server, or None."""
+        if not self._is_sealed(name):
+            return None
+        if self._is_dead(name):
+            self._seal(name)
+            return None
+        if found := self._server(name):
+            self._containers.set_restart(name, "no")  # to Docker a kill by the kernel is a crash
+            self._kill(name)
+        self._seal(name)
+        return found
+
+    def open_for_rejoin(self, name: str, *, rebuild: bool) -> None:
+        """Allow a start, but only as a standby. Docker must not restart a rebuild: that would hide its failure."""
+        self.enforce(name)
+        word = fence_marker.readmitted(name, self.word(name), rebuild=rebuild)
+        if fence_marker.is_rebuild(word):
+            self._containers.set_restart(name, "no")
+        self._mark(name, word)
+
+    def open_for_reinstatement(self, name: str) -> None:
+        """Allow a start in the former role."""
+        self.enforce(name)
+        self._mark(name, fence_marker.reinstated(name, self.word(name)))
+
+    def open_for_restored(self, name: str) -> None:
+        """Allow a start as the primary, with other data."""
+        self._mark(name, fence_marker.RESTORED)
+
+    def give_back(self, name: str) -> None:
+        """Restore the marker from before a rebuild, unless the clone has already replaced the data.
+
+        A file cannot be removed from a stopped container. So a node without a marker, a standby, gets "rejoin".
+        """
+        word = self.word(name)
+        if fence_marker.is_rebuild(word) and self._containers.size(name, self._replaced) is None:
+            self._mark(name, fence_marker.before_rebuild(word) or fence_marker.REJOIN)
+
+    def _kill(self, name: str) -> None:
+        """Kill every container that uses the node's volume, including its own."""
+        self._containers.kill_users(name)
+
+    def _mark_fenced(self, name: str, *, damaged: bool) -> None:
+        with self._writing:
+            self._mark(name, fence_marker.fenced(self.word(name), damaged=damaged))
+
+    def _mark(self, name: str, word: str) -> None:
+        """Write the marker, flush it and verify it. If haop cannot flush it, `sync` in another container does."""
+        with self._writing:
+            flushed = self._containers.write(name, self._marker, f"{word}\n", self._room)
+        if not flushed:
+            self._flush(self._peers(name))
+        if self.word(name) != word:
+            hint = "do not promote another node; check the volume"
+            raise HaopError(f"cannot write the fence marker of {name}", hint=hint)
+
+    def _seal(self, name: str) -> None:
+        """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
+        if self._containers.size(name, self._data / "PG_VERSION") is None:
+            return
+        try:
+            with self._writing:
+                self._containers.ensure(name, self._data / fence_marker.CONF, fence_marker.line(name))
+                self._containers.ensure(
+                    name, self._data / fence_marker.NOTE, fence_marker.note(name, self._marker.name)
+                )
+        except HaopError as error:
+            _LOG.warning("cannot seal the data of %s: %s", name, error.message)
+
+    def _flush(self, peers: Sequence[str]) -> None:
+        """Flush all disks: volumes may be on different ones."""
+        for peer in peers:
+            found = self._containers.inspect(peer)
+            if found and found["State"]["Status"] == State.RUNNING:
+                self._containers.execute(peer, "sync")
+                return
+        os.sync()

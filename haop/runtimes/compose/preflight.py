@@ -1,0 +1,288 @@
+"""The checks before containers start: ports, volumes, settings, and the major version of image and data."""
+
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Any
+
+from haop.errors import HaopError, Refused
+from haop.model.config.sections import layout
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
+from haop.postgres.log import complaints
+from haop.project import CONFIG, Project
+from haop.runtimes.base import Step
+from haop.runtimes.local import processes
+from haop.sidecars import registry
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+# The data directory is renamed last, so that an interrupted move is repeated, and never leaves a fence marker behind.
+_MOVE = """
+mkdir -p "${TO%/*}"
+if [ -d "$TO" ]; then rmdir "$TO"; fi
+for each in "$FROM".*; do if [ -e "$each" ]; then mv "$each" "$TO${each#"$FROM"}"; fi; done
+sync -f "${TO%/*}"
+mv "$FROM" "$TO"
+sync -f "$TO"
+"""
+_BASE = """{
+if [ -r /etc/os-release ]; then . /etc/os-release; fi
+printf '%s\\n' "system=$ID" "release=$VERSION_ID" "python=$(python3 --version 2>/dev/null)" "user=$(id -u)"
+}"""
+_PYTHON = (3, 11)  # compose/patroni/requirements.txt is locked for it
+_WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that have it
+
+
+def published(spec: ClusterSpec) -> dict[str, int]:
+    """The published port of every service that has one."""
+    beside = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
+    return {node.name: node.port for node in spec.nodes} | beside
+
+
+def check(project: Project, containers: "Containers", identity: str, settings: str) -> None:
+    """Refuse an unusable Docker, resources of another cluster, ports in use, a wrong image, invalid settings.
+
+    Raises:
+        Refused: with the reason.
+    """
+    from haop.docker.compose import check_version  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.orphans import former_name  # noqa: PLC0415 - the same
+    from haop.docker.volumes import check_adopted  # noqa: PLC0415 - the same
+
+    spec = project.spec
+    _ = containers.client
+    check_version()
+    wanted = {f"{name}.{key}": path for name, each in spec.sidecars.items() for key, path in each.folders.items()}
+    for key, folder in {"compose.init_scripts": spec.compose.init_scripts, **wanted}.items():
+        if folder and not (project.root / folder).is_dir():
+            hint = f"the path is relative to {CONFIG}"
+            raise Refused(f"{key} in {CONFIG}: there is no folder {project.root / folder}", hint=hint)
+    containers.check_all()
+    if former := former_name(containers, identity, spec.name):
+        raise Refused(
+            f"the volumes of this cluster have its former name {former}; as {spec.name} it would start empty",
+            hint=f'set name = "{former}" in {CONFIG}; for a new cluster, run haop init in another folder',
+        )
+    for name in (*(node.name for node in spec.nodes), "cluster", *registry.keeping_data()):
+        containers.volume_exists(name)
+    for name, volume in spec.adopted.items():
+        check_adopted(containers.client, name, volume)
+    check_image(spec, containers)
+    check_running(spec, containers)
+    for name, port in published(spec).items():
+        _check_port(containers, name, port)
+    if spec.parameters:
+        check_settings(containers, node_image(spec), settings)
+
+
+def hash_of(container: Mapping[str, Any]) -> str:
+    """The hash of the configuration from which a container was created."""
+    return str(container["Config"]["Labels"].get("com.docker.compose.config-hash"))
+
+
+def check_data(
+    spec: ClusterSpec, containers: "Containers", data: PurePosixPath, cluster: PurePosixPath, step: Step
+) -> None:
+    """Refuse volumes of stopped containers with data of another major version or another cluster.
+
+    The first 8 bytes of the control file are the system identifier (pg_control.h). A node without that file is left to
+    its script, which refuses to start it.
+
+    Raises:
+        Refused: names the volume.
+    """
+    for node in spec.nodes:
+        found = containers.inspect(node.name)
+        if not found or found["State"]["Running"]:
+            continue
+        place_data(spec, containers, node.name, data, step)
+        ours = (containers.read(node.name, cluster / "system_identifier") or b"").decode(errors="replace").strip()
+        control = containers.read(node.name, data / "global" / "pg_control") or b""
+        system = int.from_bytes(control[:8], sys.byteorder) if len(control) >= 8 else 0
+        if ours and system and str(system) != ours:
+            volume = node.volume or f"{spec.name}_{node.name}"
+            raise Refused(
+                f"the volume {volume} belongs to another cluster (system identifier {system}, not {ours})",
+                hint=f"save what you need from it, then: docker compose -p {spec.name} down; docker volume rm {volume}",
+            )
+
+
+def explained(error: HaopError, images: Sequence[str]) -> HaopError:
+    """Turns an error of `docker compose` into one with a hint; `images` are the missing images."""
+    text = error.message
+    if not images:
+        return error if "no space left" not in text.lower() else HaopError(f"No space left on device: {text}")
+    reason, wanted = text.partition(": ")[2] or text, " or ".join(images)
+    if any(word in text for word in ("manifest unknown", "pull access denied", "repository does not exist")):
+        return Refused(f"no image {wanted}: {reason}", hint="correct the image in haop.toml, or log in: docker login")
+    if any(word in text for word in ("No such image", "failed to resolve reference", "Client.Timeout", "dial tcp")):
+        hint = f"check the connection to the registry: docker pull {images[0] if images else ''}"
+        return Refused(f"cannot pull the image {wanted}: {reason}", hint=hint)
+    if "no space left on device" in text.lower():
+        return HaopError(f"No space left on device: {reason}", hint="see what uses the space: docker system df")
+    if "incorrect label" in text:
+        return Refused(
+            f"the network exists and does not belong to this cluster: {reason}",
+            hint="rename the cluster in haop.toml, or remove the network",
+        )
+    return error
+
+
+def _check_port(containers: "Containers", name: str, port: int) -> None:
+    """Refuse a port that another container publishes or a process listens on."""
+    found = containers.inspect(name)
+    bindings = (found["HostConfig"]["PortBindings"] or {}) if found and found["State"]["Running"] else {}
+    if bound := [each["HostPort"] for ports in bindings.values() for each in ports or []]:
+        if str(port) not in bound:
+            raise Refused(
+                f"{name} runs on port {', '.join(bound)}; haop.toml says {port}",
+                hint=f"set the port back to {', '.join(bound)}, run haop down, then change it",
+            )
+        return
+    holder: str | None = None
+    for other in containers.client.containers():
+        if any(published.get("PublicPort") == port for published in other["Ports"] or ()):
+            holder = f"the container {other['Names'][0].lstrip('/')}"
+    if holder := holder or processes.port_holder(port):
+        raise Refused(
+            f"port {port} of {name} is in use by {holder}", hint=f"stop it, or give {name} another port in haop.toml"
+        )
+
+
+def check_settings(containers: "Containers", image: str, settings: str) -> None:
+    """Check the settings with PostgreSQL itself before they are written, if its image is on this machine.
+
+    Raises:
+        Refused: PostgreSQL rejects them.
+    """
+    path = PurePosixPath("/tmp/postgresql.conf")  # noqa: S108 - in a temporary container
+    argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
+    if problem := containers.try_out(image, argv, path, settings):
+        reason = complaints(problem).replace(str(path), "stack/postgresql.conf")
+        hint = "correct [postgres.parameters] in haop.toml"
+        raise Refused(f"PostgreSQL rejects its settings: {reason}", hint=hint)
+
+
+def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:
+    """Refuse an image whose PostgreSQL has another major version than `haop.toml`, if the image is on that machine.
+
+    Args:
+        spec: the cluster.
+        containers: of the machine.
+        built: an image that was built from the nodes' image, to check in its place.
+
+    Raises:
+        Refused: names both versions.
+    """
+    image = built or node_image(spec)
+    if f"PG_MAJOR={spec.postgres}" in containers.image_environment(image):
+        return
+    # Patroni runs the programs in the folder of the version, and an image may have several; node.sh uses PATH.
+    folder = f"/usr/lib/postgresql/{spec.postgres}/bin:" if spec.places else ""
+    _, output = containers.run_once(image, ["sh", "-c", f'PATH="{folder}$PATH" postgres --version']) or (0, "")
+    if (found := re.search(r"\(PostgreSQL\) (\d+)", output)) and int(found[1]) != spec.postgres:
+        raise Refused(
+            f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
+            hint=f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
+            f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}",
+        )
+
+
+def check_base(spec: ClusterSpec, containers: "Containers") -> None:
+    """Refuse an image to which Patroni cannot be added, if the image is on that machine.
+
+    Raises:
+        Refused: it is not made from Debian, as Alpine images are not; or see `obstacle`.
+    """
+    image, folder = node_image(spec), f"/usr/lib/postgresql/{spec.postgres}/bin"
+    if not (done := containers.run_once(image, ["sh", "-c", f"command -v apt-get && test -d {folder} && {_BASE}"])):
+        return
+    foreign = f"that needs apt-get and PostgreSQL in {folder}, which Alpine images do not have"
+    if reason := foreign if done[0] else obstacle(done[1]):
+        raise Refused(
+            f"Patroni cannot be added to the image {image}: {reason}",
+            hint=f"set image under [compose] to one made from Debian 12 or newer, such as postgres:{spec.postgres}",
+        )
+
+
+def obstacle(printed: str) -> str | None:
+    """Why Patroni would not run in an image of Debian or Ubuntu, from what `_BASE` prints there; None if it would."""
+    found = dict(line.partition("=")[::2] for line in printed.splitlines())
+    if python := re.fullmatch(r"Python (\d+)\.(\d+).*", found["python"]):
+        if (int(python[1]), int(python[2])) < _PYTHON:
+            return f"that needs Python 3.11 or newer, and it has {python[0]}"
+    elif (release := re.match(r"\d+", found["release"])) and int(release[0]) < _WITH_PYTHON.get(found["system"], 0):
+        return f"that needs Python 3.11 or newer, which {found['system'].title()} {found['release']} does not have"
+    return None if found["user"] == "999" else f"its user postgres has the number {found['user']}, not 999"
+
+
+def check_running(spec: ClusterSpec, containers: "Containers") -> None:
+    """Refuse a version whose data directory is not that of the running nodes: haop would not find their files.
+
+    Raises:
+        Refused: names the node.
+    """
+    wanted = PurePosixPath(layout(spec.postgres).data).parent
+    for node in spec.nodes:
+        if not (found := containers.inspect(node.name)) or not found["State"]["Running"]:
+            continue
+        data = dict(entry.partition("=")[::2] for entry in found["Config"]["Env"])["PGDATA"]
+        if PurePosixPath(data).parent != wanted:
+            _check_data(spec, containers, node.name, PurePosixPath(data))
+            raise Refused(
+                f"{node.name} runs with its data in {data}; with postgres = {spec.postgres} they are in {wanted}",
+                hint="set postgres back, run haop down, then change it",
+            )
+
+
+def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
+    """Refuse data of another major version in a stopped node's volume; move those of this version to `data`.
+
+    They are in another version's folder if the cluster was created while `postgres` did not match the image.
+
+    Raises:
+        Refused: names the volume.
+    """
+    if not (place := find_data(spec, containers, name, data)):
+        return
+    if _check_data(spec, containers, name, place) and place != data:
+        from haop.docker.helpers import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
+
+        with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
+            for _ in run_apart(
+                containers,
+                node_image(spec),
+                ("sh", "-euc", _MOVE),
+                say,
+                folders={},
+                beside=name,
+                environment={"FROM": str(place), "TO": str(data)},
+                capabilities=("DAC_OVERRIDE", "FOWNER"),
+            ):
+                pass
+
+
+def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
+    """Refuse a data directory of another major version. Returns whether it states its version."""
+    version = (containers.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
+    if version and version != str(spec.postgres):
+        volume = spec.node(name).volume or f"{spec.name}_{name}"
+        raise Refused(
+            f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
+            hint=f"set postgres = {version} in haop.toml, with an image of that version; to upgrade, dump and restore "
+            "into a new cluster",
+        )
+    return bool(version)
+
+
+def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
+    """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
+    mount = PurePosixPath(layout(spec.postgres).mount)
+    layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)
+    places = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
+    return next((place for place in places if containers.size(name, place / "PG_VERSION") is not None), None)

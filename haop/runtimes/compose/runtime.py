@@ -1,0 +1,438 @@
+"""Runs services as containers of one Compose stack.
+
+`docker compose` creates and removes containers. Everything else uses Docker's API: inspect, start, stop, kill. What a
+node needs to start is in `stack/` and `.haop/secrets/`, so that it also starts without haop.
+"""
+
+import os
+import sys
+import threading
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from haop.errors import HaopError
+from haop.model import authentication, session
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.project import Project
+from haop.runtimes import fence_marker
+from haop.runtimes.base import STOP_SECONDS, Step
+from haop.runtimes.compose import logs as container_logs
+from haop.runtimes.compose import preflight, scripts
+from haop.runtimes.compose import stack as secret_files
+from haop.runtimes.compose.data import ContainerData
+from haop.runtimes.compose.stack import CLUSTER, Stack, is_node
+from haop.sidecars import registry
+from haop.sidecars.monitoring import SOCKET, Monitoring
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_HOST, _PORT = "127.0.0.1", 5432
+_SECRETS = "/run/haop/secrets"
+_GRACE_SECONDS = 10  # Docker's default
+
+# The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
+# Ctrl-C goes to psql; the shell keeps running and removes the file.
+_SCRIPT = r"""
+umask 077
+PGPASSFILE=$(mktemp /dev/shm/psql.XXXXXX) || exit 1
+export PGPASSFILE
+trap 'rm -f "$PGPASSFILE"' EXIT
+trap : INT
+trap 'exit 1' TERM HUP
+{
+    [ "$PGUSER" != postgres ] ||
+        printf '127.0.0.1:5432:*:postgres:%s\n' "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/superuser_password")"
+    printf '127.0.0.1:5432:*:%s:%s\n' "$HAOP_OWNER" "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/owner_password")"
+} > "$PGPASSFILE"
+psql "$@"
+"""
+
+_ATTRIBUTE = "security.selinux"
+_SHARED = b"system_u:object_r:container_file_t:s0\0"
+
+
+class ContainerNetworks:
+    """The networks of the nodes; `hosts` are the nodes' names on the replication network."""
+
+    def __init__(self, containers: "Containers", stack: str, hosts: Mapping[str, str]) -> None:
+        self._containers = containers
+        self._stack = stack
+        self._hosts = hosts
+        self._replication = f"{stack}-replication"
+
+    @property
+    def names(self) -> tuple[str, str]:
+        """The network of the applications and that of replication."""
+        return self._stack, self._replication
+
+    def missing(self, container: Mapping[str, Any]) -> Sequence[str]:
+        """The networks that a node is not connected to, but should be."""
+        attached = container["NetworkSettings"]["Networks"]
+        return [network for network in self.names if network not in attached]
+
+    def cut(self, name: str, *, clients: bool) -> None:
+        """Disconnect a node from the replication network and, if `clients`, the applications' network."""
+        for network in self.names if clients else (self._replication,):
+            self._containers.disconnect(name, network)
+
+    def reconnect(self, name: str) -> None:
+        """Connect a node to both networks; Docker has lost its names there."""
+        found = self._containers.inspect(name)
+        for network in self.missing(found) if found else ():
+            self._connect(name, network)
+
+    def _connect(self, name: str, network: str) -> None:
+        alias = self._hosts[name] if network == self._replication else name
+        self._containers.connect(name, network, [alias])
+
+
+class ComposeRuntime:
+    """Runs nodes and sidecars as containers. It has every capability in `base` except `Equipped`."""
+
+    def __init__(self, project: Project, identity: str) -> None:
+        self.stack = Stack(project, identity)
+        self._spec = project.spec
+
+    @cached_property
+    def data(self) -> ContainerData:
+        """The data in the nodes' volumes."""
+        return ContainerData(self.stack)
+
+    @property
+    def tls(self) -> bool:
+        """True: every build of the official image supports TLS."""
+        return True
+
+    @property
+    def remark(self) -> str | None:
+        """None: `haop status` shows everything."""
+        return None
+
+    @cached_property
+    def _networks(self) -> ContainerNetworks:
+        hosts = {node.name: self.endpoint(node.name, peers=True).host for node in self._spec.nodes}
+        return ContainerNetworks(self.stack.containers, self._spec.name, hosts)
+
+    @property
+    def networks(self) -> Sequence[str]:
+        """The networks of the container: Docker chooses their addresses."""
+        return ("samenet",)
+
+    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
+        """The published port; for peers a name that exists only on the replication network."""
+        return Endpoint(f"{name}.replication", _PORT) if peers else Endpoint(_HOST, self._spec.node(name).port)
+
+    def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
+        """compose.yaml and its scripts."""
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
+
+        environment = {
+            "PGDATA": str(self.stack.data),
+            "HAOP_BINDIR": "",
+            "HAOP_STACK": "/etc/haop",
+            "HAOP_SECRETS": _SECRETS,
+            "HAOP_CLUSTER": str(CLUSTER),
+            "HAOP_LISTEN": "*",
+            "HAOP_PORT": "5432",
+            "POSTGRES_USER": "postgres",
+            "POSTGRES_PASSWORD_FILE": f"{_SECRETS}/superuser_password",
+        }
+        places = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
+        return rendering.compose(self._spec, services(), places, environment)
+
+    def check(self, settings: str) -> None:
+        """Refuse an unusable Docker, and names, volumes or ports that are in use."""
+        from haop.runtimes.compose import preflight  # noqa: PLC0415 - only needed before a start
+
+        preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
+
+    def check_image(self) -> None:
+        """See `RunsImages`; also refuse a version that the running containers were not created for."""
+        preflight.check_image(self._spec, self.stack.containers)
+        preflight.check_running(self._spec, self.stack.containers)
+
+    def provide(self, services: Mapping[str, Service]) -> None:
+        """Write the files below `.haop/secrets` that compose.yaml mounts, and label haop's mounts for SELinux."""
+        state = self.stack.project.state
+        secret_files.write(state / "secrets", services)
+        if Monitoring.name in services and not (folder := (state / SOCKET).parent).exists():
+            folder.mkdir()
+            folder.chmod(0o755)  # whatever the umask is: its user is none of this machine
+        share((self.stack.project.stack, state / "secrets", (state / SOCKET).parent))
+
+    def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
+        """Pull or build images, create networks, volumes and containers; running containers are not changed."""
+        self.provide(services)
+        return self.stack.making.all(services, self._networks.names, step)
+
+    def address(self, name: str) -> str | None:
+        """See `Addressable`."""
+        found = self.stack.containers.inspect(name)
+        networks = found["NetworkSettings"]["Networks"] if found else {}
+        return networks.get(self._spec.name, {}).get("IPAddress") or None
+
+    def run_script(self, service: Service, *arguments: str) -> str:
+        """In the service's container."""
+        return scripts.run_script(self.stack.containers, service, *arguments)
+
+    def run_apart(
+        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    ) -> Generator[bytes, None, None]:
+        """In a container of its own, with the volumes and secrets of the node."""
+        return scripts.run_apart(
+            self.stack.containers,
+            service,
+            arguments,
+            say,
+            data=self.stack.data,
+            node=node,
+            folders={str(self.stack.project.stack): "/etc/haop"},
+        )
+
+    def refresh(self, names: Sequence[str]) -> None:
+        """Run the node script in the containers, which copies the secrets again."""
+        for name in names:
+            found = self.stack.containers.inspect(name)
+            state = found["State"] if found else {}
+            if found and state["Running"] and not state["Restarting"] and self.stack.making.newer(name, found):
+                self.stack.containers.execute(name, "sh", "/etc/haop/node.sh", "secrets", user="root")
+
+    def orphans(self) -> Sequence[str]:
+        """Containers, and volumes of nodes."""
+        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        return sorted(orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names()})
+
+    def remove(self, name: str) -> None:
+        """Remove the container, then the volume."""
+        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        self.stop(name)
+        orphans.remove(self.stack.containers, self._spec.name, name)
+
+    def state(self, name: str) -> ServiceState:
+        """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
+        if is_node(self._spec, name) and self.stack.fence.has_just_ended(name):
+            return self._ended(name, ServiceState(State.STOPPED, remark=ENDED))
+        found = self.stack.containers.inspect(name)
+        if found is None:
+            has_volume = self.stack.containers.volume_exists(name)
+            return ServiceState(State.STOPPED if has_volume else State.ABSENT)
+        state, image = found["State"], self._image(found)
+        origin, lost = _origin(found)
+        word = self.stack.fence.word(name) if is_node(self._spec, name) else ""
+        intruder = self.stack.fence.intruder(name) if word else None
+        fenced = bool(word) and fence_marker.keeps_back(word)  # also while its script runs and looks for a primary
+        if state["Paused"]:
+            return ServiceState(State.PAUSED, fenced, image=image, origin=origin, files_missing=lost, intruder=intruder)
+        if state["Running"] and not state["Restarting"]:
+            problem, remark = self._problem(name, found)
+            return ServiceState(
+                State.RUNNING,
+                fenced,
+                remark,
+                image,
+                origin,
+                lost,
+                intruder,
+                problem=problem,
+                needs_rebuild=word == fence_marker.STRANDED,  # Docker keeps restarting it
+            )
+        problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
+        if not is_node(self._spec, name):
+            return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
+        reason = container_logs.exit_reason(state)
+        return self._ended(
+            name, ServiceState(State.STOPPED, remark=reason, image=image, intruder=intruder, problem=problem)
+        )
+
+    def _ended(self, name: str, known: ServiceState) -> ServiceState:
+        """The state of a node that does not run, with what its volume says."""
+        data = preflight.find_data(self._spec, self.stack.containers, name, self.stack.data)
+        fenced = self.stack.fence.keeps_back(name)
+        return replace(
+            known,
+            state=State.STOPPED if data else State.ABSENT,
+            fenced=fenced,
+            needs_rebuild=fenced and fence_marker.needs_rebuild(self.stack.fence.word(name)),
+        )
+
+    def start(self, service: Service) -> None:
+        """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
+        self.provide({service.name: service})
+        self.stack.making.ensure(service.name)
+        if service.is_guest and not self.stack.containers.inspect(service.name):
+            return  # a finding says how to create it
+        word = self.stack.fence.word(service.name) if is_node(self._spec, service.name) else ""
+        if word != fence_marker.FENCED and not fence_marker.is_rebuild(word):
+            self.stack.containers.set_restart(service.name, "unless-stopped")
+        self.stack.containers.start(service.name)
+
+    def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
+        """PostgreSQL's fast shutdown; a node script that still clones or looks for a primary ends at once."""
+        found = self.stack.containers.inspect(name)
+        if found and found["State"]["Running"]:  # also true while Docker waits to restart it
+            self.resume(name)
+            if not is_node(self._spec, name):  # a sidecar that ignores the signal; nothing is lost
+                seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
+            self.stack.containers.stop(name, seconds, insist=is_node(self._spec, name))
+
+    def kill(self, name: str) -> None:
+        """Kill every process of the container with SIGKILL; Docker does not restart it."""
+        if self.stack.containers.inspect(name):
+            self.stack.containers.kill(name)
+
+    def pause(self, name: str) -> None:
+        """Freeze the container with the cgroup freezer."""
+        if self.state(name).state is State.RUNNING:
+            self.stack.containers.pause(name)
+
+    def resume(self, name: str) -> None:
+        """Unfreeze it."""
+        if self.state(name).state is State.PAUSED:
+            self.stack.containers.unpause(name)
+
+    def cut(self, name: str, *, clients: bool = True) -> None:
+        """Disconnect it from the replication network and the applications' network."""
+        self._networks.cut(name, clients=clients)
+
+    def reconnect(self, name: str) -> None:
+        """Connect it to both again, with its former names."""
+        self._networks.reconnect(name)
+
+    def logs(
+        self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
+    ) -> Iterator[LogLine]:
+        """The containers' logs, as long as the containers exist."""
+        existing = [name for name in names if self.stack.containers.inspect(name)]
+        if not newest_first:
+            logs = dict.fromkeys(existing, self.stack.containers)
+            yield from container_logs.merged(logs, follow=follow, since=since)
+        for name in existing if newest_first else ():
+            yield from container_logs.newest_first(self.stack.containers, name)
+
+    def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
+        """From Docker's events."""
+        from haop.docker import exits  # noqa: PLC0415 - see above
+
+        return exits.exits(self.stack.containers, self._spec.name, names, until)
+
+    def frozen(self, name: str) -> bool:
+        """As `docker pause` does it."""
+        return self.stack.containers.is_frozen(name)
+
+    def endings(self) -> Sequence[Ending]:
+        """From the containers' last exits; Docker's events are deleted after minutes."""
+        found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]
+        return [ending for name, container in found if container and (ending := container_logs.ending(name, container))]
+
+    def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
+        """Through `docker exec`; the script uses the passwords in the container."""
+
+        if self.state(name).state is not State.RUNNING:
+            raise HaopError(f"{name} is not running", hint="haop status")
+        return argv(
+            self.stack.containers.id(name), _SECRETS, self._spec, arguments, superuser=superuser, terminal=terminal
+        )
+
+    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+        """Remove containers and networks; with `volumes`, the volumes."""
+        self.stack.containers.check_all()
+        if not volumes:
+            existing = [node.name for node in self._spec.nodes if self.stack.containers.inspect(node.name)]
+            self.stack.making.require_nothing_outside(existing)
+        for name in (*(node.name for node in self._spec.nodes), "cluster", *registry.keeping_data()):
+            self.stack.containers.volume_exists(name)
+        tell = say if not volumes else lambda line: say(line) if "Volume" in line and "Removing" not in line else None
+        self.stack.compose.run("down", *(["--volumes"] if volumes else []), say=tell)
+        if volumes and self._spec.guests:
+            for name in self._spec.guests:
+                self.stack.containers.remove(name)  # without the network it could never start again
+            self.stack.containers.remove_network(self._spec.name)
+
+    def _names(self) -> Sequence[str]:
+        return [node.name for node in self._spec.nodes] + list(self._spec.sidecars)
+
+    def _problem(self, name: str, found: Mapping[str, Any]) -> tuple[Problem | None, str | None]:
+        """The problem of a running container, and its details."""
+        if found["State"]["OOMKilled"]:
+            return Problem.OUT_OF_MEMORY, Problem.OUT_OF_MEMORY
+        if is_node(self._spec, name):
+            cut = self._networks.missing(found)
+            return (Problem.CUT_OFF, f"{Problem.CUT_OFF} {' and '.join(cut)}") if cut else (None, None)
+        if found["State"].get("Health", {}).get("Status") == "unhealthy":
+            return Problem.UNHEALTHY, Problem.UNHEALTHY
+        return None, None
+
+    def _image(self, found: Mapping[str, Any]) -> str:
+        return f"{found['Config']['Image']}@{self.stack.containers.digest(found['Image'])}"
+
+
+def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
+    """The project folder of a container's secrets, and whether some of them are missing there."""
+    secrets = [Path(mount["Source"]) for mount in found["Mounts"] if mount["Destination"].startswith("/run/secrets/")]
+    return str(secrets[0].parents[3]) if secrets else None, not all(path.exists() for path in secrets)
+
+
+def argv(
+    container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
+) -> tuple[str, ...]:
+    """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate has."""
+    settings = session.interactive(superuser=superuser, public=spec.compatibility.psql_superuser)
+    environment = {
+        "HAOP_SECRETS": secrets,
+        "HAOP_OWNER": spec.owner,
+        "PGHOST": "127.0.0.1",
+        "PGPORT": "5432",
+        "PGUSER": session.SUPERUSER if superuser else spec.owner,
+        "PGDATABASE": spec.database,
+        **authentication.variables(f"{secrets}/ca.crt"),
+        "PGAPPNAME": "haop psql",
+        "PGOPTIONS": session.options(settings),
+    }
+    options = [option for name, value in environment.items() for option in ("--env", f"{name}={value}")]
+    keyboard = ("--interactive", "--tty", "--env", "TERM") if terminal else ("--interactive",)
+    return (
+        "docker",
+        "exec",
+        *keyboard,
+        *options,
+        "--user",
+        "postgres",
+        container,
+        "sh",
+        "-c",
+        _SCRIPT,
+        "psql",
+        *arguments,
+    )
+
+
+# Lets containers read haop's own files on a machine with SELinux.
+#
+# The label is the one that the option `z` of a bind mount sets. Compose has no such option for secrets, and a changed
+# mount would recreate the containers of every cluster, also on machines without SELinux.
+
+
+def share(folders: Iterable[Path]) -> None:
+    """Label these folders and their files for all containers; new files inherit the label. No link is followed.
+
+    A file without a label, or on a file system that has one label for all (NFS), is left as it is.
+    """
+    if sys.platform != "linux":
+        return
+    for folder in folders:
+        if folder.is_symlink():
+            continue
+        for parent, _, files in os.walk(folder):
+            for path in (Path(parent), *(Path(parent, name) for name in files)):
+                with suppress(OSError):
+                    if b":container_file_t:" not in os.getxattr(path, _ATTRIBUTE, follow_symlinks=False):
+                        os.setxattr(path, _ATTRIBUTE, _SHARED, follow_symlinks=False)

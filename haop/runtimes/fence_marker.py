@@ -1,0 +1,178 @@
+"""A node's fence marker, and the seal that makes PostgreSQL itself refuse to start on fenced data. Pure."""
+
+from collections.abc import Callable
+
+from haop.errors import HaopError
+
+FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate", "rewinding", "rebuild"
+# Fenced, and only a rebuild can make the node a standby. "stranded" is written by the node script, which has kept the
+# WAL; "damaged" by a failover.
+STRANDED, DAMAGED = "stranded", "damaged"
+# Recovered data are beside those of the node, which is to be the primary with them.
+RESTORED = "restored"
+UNKNOWN = "unknown"  # any other text: the node cannot be the primary, but nothing else follows
+BYTES_AT_MOST = 1024
+_WORDS = {FENCED, REJOIN, REINSTATE, REWINDING, REBUILD, STRANDED, DAMAGED, RESTORED, UNKNOWN}
+
+CONF = "postgresql.auto.conf"
+NOTE = "FENCED.txt"
+BEGINS = "include 'FENCED by haop"
+
+
+def parse(text: str) -> str:
+    """The marker's text if it is valid, else "unknown": the servers' user can write anything into the file.
+
+    >>> parse("rebuild fenced"), parse("fenced; rm -rf /"), parse("")
+    ('rebuild fenced', 'unknown', 'unknown')
+    """
+    return text if text and all(word in _WORDS for word in text.split(" ")) else UNKNOWN
+
+
+def is_rebuild(word: str) -> bool:
+    """Whether a clone is to replace the data.
+
+    >>> is_rebuild("rebuild"), is_rebuild("rebuild fenced"), is_rebuild("fenced")
+    (True, True, False)
+    """
+    return word.split(" ", maxsplit=1)[0] == REBUILD
+
+
+def keeps_back(word: str) -> bool:
+    """Whether a node with this marker must not start as the primary; also true of an unknown text."""
+    return word not in {REINSTATE, RESTORED}
+
+
+def is_on_its_way(word: str) -> bool:
+    """Whether a running node with this marker is about to become a standby and must not be stopped."""
+    return word in {REJOIN, REWINDING} or is_rebuild(word)
+
+
+def needs_rebuild(word: str) -> bool:
+    """Whether only a rebuild can make the node a standby.
+
+    >>> needs_rebuild("rewinding"), needs_rebuild("stranded"), needs_rebuild("fenced"), needs_rebuild("rebuild")
+    (True, True, False, False)
+    """
+    return word in {REWINDING, STRANDED, DAMAGED}
+
+
+def requires_seal(word: str, is_running: Callable[[], bool]) -> bool:
+    """Whether no server may run on the data: haop seals them and kills any server that runs there.
+
+    Args:
+        word: the text of the marker.
+        is_running: whether the node script or its server runs: it may be rewinding the data. Only called if needed.
+
+    >>> requires_seal("fenced", lambda: True), requires_seal("rewinding", lambda: True)
+    (True, False)
+    >>> requires_seal("rewinding", lambda: False)
+    True
+    """
+    return word == FENCED or (needs_rebuild(word) and not is_running())
+
+
+def fenced(word: str, *, damaged: bool = False) -> str:
+    """The marker after a fence; the marks of an interrupted rewind and of a rebuild are kept.
+
+    >>> fenced(""), fenced("fenced", damaged=True), fenced("rewinding"), fenced("rebuild rewinding")
+    ('fenced', 'damaged', 'rewinding', 'rebuild rewinding')
+    """
+    if needs_rebuild(word) or is_rebuild(word):
+        return word
+    return DAMAGED if damaged else FENCED
+
+
+def readmitted(name: str, word: str, *, rebuild: bool = False) -> str:
+    """The marker that allows a node to start again, but only as a standby.
+
+    >>> readmitted("db1", "fenced"), readmitted("db1", "fenced", rebuild=True), readmitted("db1", "", rebuild=True)
+    ('rejoin', 'rebuild fenced', 'rebuild')
+
+    Raises:
+        HaopError: only a rebuild can make it a standby.
+    """
+    if is_rebuild(word):
+        return word
+    if rebuild:
+        return f"{REBUILD} {word}".strip()
+    _require_usable(name, word)
+    if needs_rebuild(word):
+        raise HaopError(
+            f"{name} cannot become a standby with its data: it can neither follow the primary nor be rewound",
+            hint=f"clone it again: haop rebuild {name}",
+        )
+    return REJOIN
+
+
+def reinstated(name: str, word: str) -> str:
+    """The marker that allows a fenced node to start again in its former role.
+
+    >>> reinstated("db1", "fenced")
+    'reinstate'
+
+    Raises:
+        HaopError: an interrupted rewind left its data unusable; only a rebuild is possible.
+    """
+    _require_usable(name, before_rebuild(word))
+    return REINSTATE
+
+
+def _require_usable(name: str, word: str) -> None:
+    if word == REWINDING:
+        raise HaopError(
+            f"{name} cannot start: an interrupted pg_rewind left its data unusable",
+            hint=f"clone it again: haop rebuild {name}",
+        )
+
+
+def before_rebuild(word: str) -> str:
+    """The marker from before a rebuild; "" if there was none.
+
+    >>> before_rebuild("rebuild rewinding"), before_rebuild("rebuild"), before_rebuild("fenced")
+    ('rewinding', '', 'fenced')
+    """
+    return word.removeprefix(REBUILD).strip() if is_rebuild(word) else word
+
+
+# Makes PostgreSQL itself refuse to start on a fenced node's data, with the reason. Pure.
+#
+# Only haop and the node script read the fence marker beside the data. But every server reads `postgresql.auto.conf`. A
+# line there includes a file that does not exist: PostgreSQL refuses to start and prints the file's name, which is the
+# reason. The node script removes the line when the node becomes a standby, or the primary again.
+
+
+def line(name: str) -> str:
+    """The line with which PostgreSQL refuses to start.
+
+    >>> print(line("db1"), end="")
+    include 'FENCED by haop: another node may be primary; see FENCED.txt, or make it a standby: haop rejoin db1'
+    """
+    reason = f"another node may be primary; see {NOTE}, or make it a standby: haop rejoin {name}"
+    return f"{BEGINS}: {reason}'\n"
+
+
+def note(name: str, marker: str) -> str:
+    """The text of `FENCED.txt` in the data directory.
+
+    Args:
+        name: of the node.
+        marker: the file name of the fence marker beside the data directory.
+    """
+    return f"""haop has FENCED {name}: another node was promoted, or was about to be.
+
+A server that starts on this data directory would be a second primary. Its new writes would be lost when {name} becomes
+a standby of the other node. So a line in {CONF} prevents the start, and haop will kill any server here.
+
+To use {name} again:
+
+    haop rejoin {name}      make it a standby; WAL that only {name} has is kept, then rewound
+    haop rebuild {name}     make it a standby with a new clone, if a rewind is not possible
+    haop up               do what is needed, for all nodes
+
+To start it by hand, only if no other node is or will become primary:
+
+    1. stop the guard: haop guard stop
+    2. delete the fence marker {marker} beside this directory
+    3. delete the line that begins with {BEGINS} from {CONF}
+    4. delete this file
+"""

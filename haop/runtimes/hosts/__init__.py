@@ -1,0 +1,1 @@
+"""The runtime `hosts`: containers on several machines, one Docker engine each. Begin with `runtime.py`."""

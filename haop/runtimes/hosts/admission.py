@@ -1,0 +1,97 @@
+"""Admits this machine and the hosts in `pg_hba.conf` of every node, and keeps the other operators there.
+
+It needs only ssh: an operator whom the servers refuse can still do it.
+"""
+
+import hashlib
+import platform
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from haop.errors import HaopError
+from haop.model import admission
+from haop.model.admission import Admitted
+from haop.model.authentication import derived_password
+from haop.model.config.sections import layout
+from haop.project import Project
+from haop.runtimes.hosts.stack import FILES, PATRONI, HostStack, on_each, packed
+from haop.system.waiting import wait_until
+
+_RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
+
+
+def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> Admitted:
+    """What the nodes admit, with the present addresses of this machine and of the hosts that answer.
+
+    Args:
+        project: of the cluster.
+        stacks: its hosts.
+        guests: networks of this machine's containers, to admit with it until its next `haop up`.
+
+    Raises:
+        HostSilent: no host answers.
+    """
+    assert project.spec.places
+    lists, own, seen = list[Admitted](), {*guests}, dict[str, set[str]]()
+
+    def ask(stack: HostStack) -> None:
+        _ = stack.containers.client  # a silent host is not asked again
+        lists.extend(map(stack.admitted, _created(project, stack)))
+        operator, seen[f"{admission.HOST}{stack.host.address}"] = stack.sources
+        own.update(operator)
+
+    on_each(stacks, ask)
+    return admission.merged(lists, {**seen, _operator(project): own}, project.spec.places, _mark(project))
+
+
+def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
+    """Write that to the nodes whose hosts answer, and have those that run read it. Arguments as for `wanted`."""
+    places, admitted = project.spec.places, admission.current(wanted(project, stacks, guests), _mark(project))
+    assert places
+
+    def write(stack: HostStack) -> None:
+        for node in _created(project, stack):
+            if not (settings := stack.containers.read(node, FILES / PATRONI)):
+                continue
+            if (before := stack.admitted(node)) != admitted:
+                stack.containers.put(node, FILES, packed({admission.FILE: admission.written(admitted)}, 0))
+            lines = admission.lines(admitted, places)
+            if lines != admission.lines(before, places) or not all(line.encode() in settings for line in lines):
+                stack.amend(node, PATRONI, lambda text: admission.applied(text, admitted, places))
+                # Only for new lines: `haop up` reloads later, once the servers have the passwords of these files.
+                if not {*lines} <= {*admission.lines(before, places)}:
+                    _reload(project, stack, node, lines)
+
+    on_each(stacks, write)
+
+
+def _mark(project: Project) -> str:
+    return derived_password(project.secrets(exposed=True).postgres_password, admission.FILE)[:16]
+
+
+def _operator(project: Project) -> str:
+    """The key of this folder on this machine: two machines may have one name."""
+    place = f"{platform.node()}:{project.root}:{project.root.stat().st_ino}"
+    return f"operator {hashlib.sha256(place.encode()).hexdigest()[:12]}"
+
+
+def _created(project: Project, stack: HostStack) -> list[str]:
+    """The nodes of a host that have a container."""
+    names = (node.name for node in project.spec.nodes if node.host == stack.host.name)
+    return [name for name in names if stack.containers.inspect(name)]
+
+
+def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str]) -> None:
+    """By a signal: a firewall may keep this machine from Patroni's port. A node that is not running reads it later."""
+    found, path = stack.containers.inspect(node), PurePosixPath(layout(project.spec.postgres).data) / "pg_hba.conf"
+    if not found or found["State"]["Status"] != "running":
+        return
+
+    def is_written() -> bool:
+        rules = stack.containers.read(node, path)
+        return rules is None or all(line.encode() in rules for line in lines)
+
+    with suppress(HaopError):  # it has just ended, or waits for etcd
+        stack.containers.execute(node, "sh", "-c", "kill -HUP 1")
+        wait_until(is_written, deadline=_RELOAD_SECONDS, pause=0.2, waiting_for=f"{node} to read its settings")

@@ -1,0 +1,172 @@
+"""The hosts on which a cluster was deployed, and the containers and volumes that `haop.toml` no longer puts there."""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from typing import NamedTuple
+
+from haop.errors import HostSilent
+from haop.model.config.hosts import WATCHER, HostSpec
+from haop.project import Project
+from haop.runtimes.hosts import faults
+from haop.runtimes.hosts.stack import HostStack, on_each
+from haop.system import state_file
+
+_FILE = "hosts.json"
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """What `.haop/hosts.json` holds."""
+
+    hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
+    has_database: bool = False  # it has had a primary since the last `haop down --volumes`
+
+    def to_json(self) -> str:
+        """As it is stored."""
+        return json.dumps(asdict(self))
+
+    def with_hosts(self, hosts: Iterable[HostSpec]) -> "Deployment":
+        """With these hosts, too. They replace entries with the same Docker engine."""
+        return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
+
+    def without(self, hosts: Iterable[HostSpec]) -> "Deployment":
+        """Without these hosts."""
+        gone = set(hosts)
+        return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
+
+
+def parse(text: str) -> Deployment:
+    """From its stored form."""
+    document = json.loads(text)
+    return Deployment(tuple(HostSpec(**host) for host in document["hosts"]), document["has_database"])
+
+
+def read(project: Project) -> Deployment:
+    """What this folder knows. Without the file, its events tell whether a release has started the cluster."""
+    try:
+        return parse((project.state / _FILE).read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        done = (event.action for event in project.newest_events() if event.outcome == "done")
+        return Deployment(has_database=next((each for each in done if each in {"up", "down --volumes"}), None) == "up")
+
+
+def write(project: Project, deployment: Deployment) -> None:
+    """Replace what this folder knows."""
+    if deployment != read(project):
+        state_file.replace(project.state / _FILE, deployment.to_json())
+
+
+class Stray(NamedTuple):
+    """A service, and the host that has it."""
+
+    stack: HostStack
+    service: str
+    has_data: bool  # a node, a service with a volume, or one that haop.toml lacks: only `--prune` deletes it
+
+    @property
+    def is_running(self) -> bool:
+        """Whether its container is running."""
+        found = self.stack.containers.inspect(self.service)
+        return bool(found and found["State"]["Running"])
+
+
+class Strays:
+    """Finds the strays of one cluster."""
+
+    def __init__(self, project: Project, identity: str, stacks: Mapping[str, HostStack]) -> None:
+        self._project = project
+        self._identity = identity
+        self._stacks = stacks
+        self._former: dict[HostSpec, HostStack] = {}
+
+    def find(self) -> Sequence[Stray]:
+        """Those on the hosts that answer."""
+        found: list[Stray] = []
+        on_each(self._stacks, lambda stack: found.extend(self._on(stack)))
+        for stack in self._other_machines():
+            with suppress(HostSilent):
+                found += self._on(stack)
+        return found
+
+    def record_hosts(self) -> None:
+        """Add the hosts of `haop.toml` to the deployment, and drop each former one that has nothing of its own."""
+        known = read(self._project)
+        others = self._other_machines()
+        gone = [
+            stack.host
+            for stack in self._former_stacks()
+            if self._was_moved(stack.host, known)
+            or (stack not in others and _volumes(stack) is not None and not self._may_be_current(stack.host))
+        ]
+        write(self._project, known.without(gone).with_hosts(stack.host for stack in self._stacks.values()))
+
+    def forget_silent_hosts(self) -> None:
+        """Drop the former hosts that do not answer: each costs every `haop up` a timeout."""
+        silent = [stack.host for stack in self._former_stacks() if _volumes(stack) is None]
+        write(self._project, read(self._project).without(silent))
+
+    def _was_moved(self, former: HostSpec, known: Deployment) -> bool:
+        """Whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
+        current = self._stacks.get(former.name)
+        is_new = current and current.host.docker not in {host.docker for host in known.hosts}
+        return bool(current and is_new and _volumes(current) and _volumes(self._former[former]) is None)
+
+    def _former_stacks(self) -> Sequence[HostStack]:
+        current = {stack.host.docker for stack in self._stacks.values()}
+        hosts = [host for host in read(self._project).hosts if host.docker not in current]
+        return [self._former.setdefault(host, HostStack(self._project, self._identity, host)) for host in hosts]
+
+    def _other_machines(self) -> Sequence[HostStack]:
+        """The former hosts that answer and have volumes, except a host of `haop.toml` under its former address.
+
+        Engines of cloned machines have the same ID; only the time at which a volume was created tells them apart.
+        """
+        if not (former := self._former_stacks()):
+            return ()
+        with ThreadPoolExecutor(thread_name_prefix="host") as pool:
+            theirs, ours = pool.map(_volumes, former), pool.map(_volumes, self._stacks.values())
+            in_use = {volume for volumes in ours for volume in volumes or ()}
+            others = [stack for stack, volumes in zip(former, theirs, strict=True) if volumes and not volumes & in_use]
+        return [stack for stack in others if not self._may_be_current(stack.host)]
+
+    def _may_be_current(self, former: HostSpec) -> bool:
+        """Whether a host of `haop.toml` with its name or address does not answer, and so cannot be compared."""
+        similar = (
+            each
+            for each in self._stacks.values()
+            if {former.name, former.address} & {each.host.name, each.host.address}
+        )
+        return any(_volumes(stack) is None for stack in similar)
+
+    def _on(self, stack: HostStack) -> Sequence[Stray]:
+        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        spec = self._project.spec
+        assert spec.places
+        hosts = {*self._stacks, *(host.name for host in read(self._project).hosts)}
+        beside = {name: wanted for host in hosts for name, wanted in spec.places.on(host).items()}
+        beside |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
+        wanted = {*(node.name for node in spec.nodes), *spec.sidecars, *(name for name in beside if beside[name])}
+        here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}
+        present = {name.removesuffix("-files") for name in orphans.find(stack.containers, spec.name)}
+        return [
+            Stray(
+                stack,
+                name,
+                has_data=name not in beside and (name not in spec.sidecars or spec.sidecars[name].keeps_data),
+            )
+            for name in sorted(present - here - {faults.FAULT})
+        ]
+
+
+def _volumes(stack: HostStack) -> frozenset[tuple[str, str]] | None:
+    """The cluster's volumes on a host, each with the time of its creation; None if the host does not answer."""
+    from haop.docker import orphans  # noqa: PLC0415 - see above
+
+    try:
+        return orphans.volumes(stack.containers)
+    except HostSilent:
+        return None

@@ -1,0 +1,401 @@
+"""Runs services as containers on several machines: one Docker engine for each host.
+
+A host that does not answer is unknown, never stopped, and does not block the others.
+"""
+
+import threading
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
+from functools import partial
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
+
+from haop.errors import Degraded, HaopError, HostSilent, Refused
+from haop.model import admission
+from haop.model.config.hosts import EVERY, VOTER, WATCHER, ports_on
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.service import Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.project import Project
+from haop.runtimes.base import STOP_SECONDS, Step
+from haop.runtimes.compose import logs, preflight, scripts
+from haop.runtimes.hosts import admission as host_admission
+from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
+from haop.runtimes.hosts.deployment import Stray, Strays
+from haop.runtimes.hosts.stack import HostStack, on_each
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_GRACE_SECONDS = 10
+
+
+class BreakableHosts:
+    """The hosts of a cluster. See `Machines` and `Partitionable`."""
+
+    _spec: ClusterSpec
+    _stacks: Mapping[str, HostStack]
+    _found: dict[str, HostStack]  # what `orphans` has found, and where
+
+    @property
+    def shared(self) -> str | None:
+        """See `Machines`."""
+        if len(self._stacks) == 1:
+            return "all nodes are on one host"
+        return next(filter(None, map(faults.obstacle, self._stacks.values())), None)
+
+    def power_off(self, name: str) -> None:
+        """Cut its host off, and kill the cluster's containers there. Ends by itself after a minute."""
+        faults.begin(self._stack(name), name, cut=faults.EVERYBODY, kill=None)
+
+    def deafen(self, name: str) -> None:
+        """Cut its host off from the other hosts, in one direction. Ends by itself after a minute."""
+        faults.begin(self._stack(name), name, cut=self._peers(name), sends=True)
+
+    def interrupt(self, names: Sequence[str]) -> None:
+        """See `Machines`. On each host a helper with the image of one of its nodes starts them again."""
+        for stack in self._stacks.values():
+            if here := [name for name in names if self._stack(name) is stack]:
+                faults.begin(stack, self._nodes_of(stack)[0], kill=here)
+
+    def mend(self) -> None:
+        """End every fault of a drill, on the hosts that answer; it ends by itself on the others."""
+        on_each(self._stacks, faults.end)
+
+    def cut(self, name: str, *, clients: bool = True) -> None:
+        """Cut its host off from everybody, or only from the other hosts. Ends by itself after a minute."""
+        faults.begin(self._stack(name), name, cut=faults.EVERYBODY if clients else self._peers(name))
+
+    def reconnect(self, name: str) -> None:
+        """End that now, if it is in force."""
+        faults.end(self._stack(name))
+
+    def _peers(self, name: str) -> Sequence[str]:
+        """The addresses of the other hosts."""
+        return [stack.host.address for stack in self._stacks.values() if stack is not self._stack(name)]
+
+    def _nodes_of(self, stack: HostStack) -> Sequence[str]:
+        return [node.name for node in self._spec.nodes if self._stack(node.name) is stack]
+
+    def _stack(self, name: str) -> HostStack:
+        """Where a service is, also one that haop.toml no longer names."""
+        return self._found.get(name) or self._stacks[self._spec.host_of(name)]
+
+
+class HostsRuntime(BreakableHosts):
+    """Containers in the networks of their hosts: clients and peers use the same addresses."""
+
+    def __init__(self, project: Project, identity: str) -> None:
+        self._project = project
+        self._spec = project.spec
+        assert self._spec.places, "the specification has no hosts"
+        self._places = self._spec.places
+        self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.hosts}
+        self._found = {}
+        self.strays = Strays(project, identity, self._stacks)
+
+    @property
+    def tls(self) -> bool:
+        """True: every build of the official image supports TLS."""
+        return True
+
+    @property
+    def remark(self) -> str | None:
+        """None: `haop status` shows everything."""
+        return None
+
+    @property
+    def networks(self) -> Sequence[str]:
+        """Those of `haop.toml`; `admit` adds the operators on the hosts."""
+        return admission.named(self._places)
+
+    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:  # noqa: ARG002 - the same for both
+        """The address of its host, with its own port."""
+        return Endpoint(self._stack(name).host.address, self._spec.node(name).port)
+
+    def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
+        """A Compose file for each host, and the folders that images are built from."""
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
+
+        return rendering.hosts(self._spec, self._by_host(services()))
+
+    def provide(self, services: Mapping[str, Service]) -> None:
+        """Nothing: `create` writes the files, once the containers exist."""
+
+    def check(self, settings: str) -> None:
+        """Refuse an unusable Compose, names that another cluster has, and bad settings. Silent hosts are left out."""
+        from haop.docker.compose import check_version  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.runtimes.compose.preflight import check_settings  # noqa: PLC0415 - see above
+
+        check_version()
+
+        def check(stack: HostStack) -> None:
+            stack.containers.check_all()
+            stack.check_etcd()
+            stack.require_free_ports(ports_on(stack.host, self._places, self._spec.nodes))
+            if self._nodes_of(stack):
+                preflight.check_image(self._spec, stack.containers)
+            if self._spec.parameters:
+                check_settings(stack.containers, node_image(self._spec), settings)
+
+        on_each(self._stacks, check)
+        shared_files.settle(self._project, self._shared())
+
+    def check_image(self) -> None:
+        """See `RunsImages`. Silent hosts are left out."""
+        stacks = {name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}
+        on_each(stacks, lambda stack: preflight.check_image(self._spec, stack.containers))
+
+    def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
+        """Build or pull images, create volumes and containers, write files; running containers are not changed."""
+        placed, outdated = self._by_host(services), list[str]()
+
+        def make(stack: HostStack, say: Callable[[str], None]) -> None:
+            own = placed.get(stack.host.name, {})
+            # By haop.toml, not by `services`: a caller may name only some.
+            sidecars = {name: self._spec.host_of(name) == stack.host.name for name in self._spec.sidecars}
+            beside = {**self._places.on(stack.host.name), **sidecars}
+            del beside[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
+            for name in (name for name, wanted in beside.items() if not wanted):
+                self._remove(stack, name)
+            outdated.extend(stack.create(own, say))
+            for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
+                preflight.check_image(self._spec, stack.containers, image)
+
+        def provide(stack: HostStack) -> None:
+            own = placed.get(stack.host.name, {})
+            for name, service in own.items():
+                changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
+                if changed and not service.reloads and self.state(name).state is State.RUNNING:
+                    stack.containers.stop(name, _GRACE_SECONDS)  # it reads its files when it starts
+            for name in own.keys() & set(self._nodes_of(stack)):
+                shared_files.share(stack, self._project, name)
+
+        with step("create containers") as say:
+            on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
+            silent = on_each(self._stacks, partial(make, say=say))
+            shared_files.settle(self._project, self._shared())  # after `haop down`, `check` had no container to read
+            on_each({name: stack for name, stack in self._stacks.items() if name not in silent}, provide)
+            init_scripts.provide(self._project, self._stacks)
+            self.admit()
+        return outdated
+
+    def admit(self, guests: Sequence[str] = ()) -> None:
+        """Have the nodes admit this machine, and these networks of its containers."""
+        host_admission.converge(self._project, self._stacks, guests)
+
+    def admitted(self) -> admission.Admitted:
+        """The addresses that the nodes admit, with the present one of this machine."""
+        return host_admission.wanted(self._project, self._stacks)
+
+    def write_files(self, service: Service) -> None:
+        """Write the files of a service that has a container."""
+        self._stack(service.name).provide(service)
+
+    def amend(self, name: str, file: str, change: Callable[[str], str]) -> None:
+        """Change a file of a service until the next `create`."""
+        self._stack(name).amend(name, file, change)
+
+    def run_script(self, service: Service, *arguments: str) -> str:
+        """In the service's container."""
+        return scripts.run_script(self._stack(service.name).containers, service, *arguments)
+
+    def run_apart(
+        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    ) -> Generator[bytes, None, None]:
+        """On the host of the service, which has to be that of the node."""
+        stack = self._stack(service.name)
+        if node and self._stack(node) is not stack:
+            hint = f"choose a host with a node: {service.name}.host in haop.toml; and copy the folder there"
+            raise Refused(f"{node} is not on {stack.host.name}, where the backups are", hint=hint)
+        folders = {f"{self._spec.name}_{service.name}-files": "/etc/haop"}
+        secrets = {f"{self._spec.name}_{node}-files": "/run/secrets"} if node else {}
+        return scripts.run_apart(
+            stack.containers,
+            service,
+            arguments,
+            say,
+            data=PurePosixPath(layout(self._spec.postgres).data),
+            node=node,
+            folders={**folders, **secrets},
+        )
+
+    def refresh(self, names: Sequence[str]) -> None:
+        """Nothing: services read their files when the engine tells them to."""
+
+    def orphans(self) -> Sequence[str]:
+        """Containers and volumes on the hosts that answer. A node that a host has had before is `NODE@ADDRESS`."""
+        return sorted(self.name_of(stray) for stray in self.strays.find() if stray.has_data)
+
+    def name_of(self, stray: Stray) -> str:
+        """The name under which `state`, `stop` and `remove` take it."""
+        named = {*self._spec.sidecars, *(node.name for node in self._spec.nodes)}
+        is_taken = (
+            not stray.has_data or stray.service in named or self._found.get(stray.service) not in {None, stray.stack}
+        )
+        name = f"{stray.service}@{stray.stack.host.address}" if is_taken else stray.service
+        self._found[name] = stray.stack
+        return name
+
+    def remove(self, name: str) -> None:
+        """Remove the container and its volumes."""
+        self._remove(self._stack(name), _service(name))
+
+    def _remove(self, stack: HostStack, name: str) -> None:
+        from haop.docker import orphans  # noqa: PLC0415 - see above
+
+        for volume in (name, f"{name}-files"):
+            orphans.remove(stack.containers, self._spec.name, volume)
+
+    def state(self, name: str) -> ServiceState:
+        """From its host's engine. `unknown` if the host does not answer, with the reason."""
+        stack, name = self._stack(name), _service(name)
+        containers = stack.containers
+        try:
+            found = containers.inspect(name)
+            if found is None:
+                return ServiceState(State.STOPPED if containers.volume_exists(name) else State.ABSENT)
+            # Each host builds the image itself: its name tells from what, its digest only when.
+            state, image = found["State"], str(found["Config"]["Image"])
+            is_cut = len(self._stacks) > 1 and faults.in_force(stack)
+            reason = logs.exit_reason(state)
+            has_data = bool(state["Running"] or reason) or self._has_database(stack, name)
+        except HostSilent as error:
+            return ServiceState(State.UNKNOWN, remark=stack.forget(error).message)
+        if state["Paused"]:
+            return ServiceState(State.PAUSED, image=image)
+        if state["Running"] and is_cut:
+            return ServiceState(
+                State.RUNNING, remark=f"{Problem.CUT_OFF} by a drill", image=image, problem=Problem.CUT_OFF
+            )
+        problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
+        if state["Running"] and not state["Restarting"]:
+            return ServiceState(State.RUNNING, remark=problem, image=image, problem=problem)
+        return ServiceState(State.STOPPED if has_data else State.ABSENT, remark=reason, image=image, problem=problem)
+
+    def _has_database(self, stack: HostStack, name: str) -> bool:
+        """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""
+        version = PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
+        return name in self._nodes_of(stack) and stack.containers.size(name, version) is not None
+
+    def start(self, service: Service) -> None:
+        """Start the container. From now on Docker restarts it."""
+        containers = self._stack(service.name).containers
+        containers.require(service.name)  # it may have been recreated
+        containers.set_restart(service.name, "unless-stopped")
+        containers.start(service.name)
+
+    def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
+        """Send the stop signal, and wait."""
+        containers = self._stack(name).containers
+        if (found := containers.inspect(_service(name))) and found["State"]["Running"]:
+            self.resume(name)
+            containers.stop(_service(name), min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
+
+    def kill(self, name: str) -> None:
+        """Kill every process of the container with SIGKILL; Docker does not restart it."""
+        if self._stack(name).containers.inspect(name):
+            self._stack(name).containers.kill(name)
+
+    def pause(self, name: str) -> None:
+        """Freeze the container."""
+        if self.state(name).state is State.RUNNING:
+            self._stack(name).containers.pause(name)
+
+    def resume(self, name: str) -> None:
+        """Unfreeze it."""
+        if self.state(name).state is State.PAUSED:
+            self._stack(name).containers.unpause(_service(name))
+
+    def logs(
+        self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
+    ) -> Iterator[LogLine]:
+        """The containers' logs, of the hosts that answer."""
+        present = {name: self._stack(name).containers for name in names if self._exists(name)}
+        if newest_first:
+            for name, containers in present.items():
+                yield from logs.newest_first(containers, name)
+        else:
+            yield from logs.merged(present, follow=follow, since=since)
+
+    def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:  # noqa: ARG002
+        """Not yet: no guard runs over several hosts."""
+        raise HaopError("exits over several hosts are not observed", hint="haop status")
+
+    def frozen(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+        """False: its kernel is another one."""
+        return False
+
+    def endings(self) -> Sequence[Ending]:
+        """From the containers' last exits, on the hosts that answer."""
+        names = filter(self._exists, (node.name for node in self._spec.nodes))
+        found = ((name, self._stack(name).containers.inspect(name)) for name in names)
+        return [last for name, container in found if container and (last := logs.ending(name, container))]
+
+    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+        """Remove the containers of each host; with `volumes`, their volumes."""
+
+        def remove(stack: HostStack) -> None:
+            faults.end(stack)
+            stack.remember_etcd()
+            stack.compose.run("down", *(["--volumes"] if volumes else []), say=say)
+
+        for stray in self.strays.find():
+            if volumes:
+                self._remove(stray.stack, stray.service)
+            elif not stray.has_data:
+                self.stop(self.name_of(stray))
+        silent = on_each(self._stacks, remove)
+        if volumes and not silent:
+            deployment.write(self._project, deployment.Deployment())
+        if silent:
+            what = "nothing was deleted" if volumes else "its nodes may still be running"
+            raise Degraded(f"{', '.join(silent)} did not answer: {what}", hint="run it again once it answers")
+
+    def _exists(self, name: str) -> bool:
+        """Whether the service has a container, as far as its host answers."""
+        with suppress(HostSilent):
+            return self._stack(name).containers.inspect(name) is not None
+        return False
+
+    @contextmanager
+    def lend(self, place: Endpoint) -> Iterator[Endpoint]:
+        """Through ssh: on each host the same port of loopback leads to that server."""
+        taken = [node.name for node in self._spec.nodes if node.port == place.port]
+        if taken and any(host.bound == EVERY for host in self._places.hosts):
+            hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
+            raise Refused(f"port {place.port} of {taken[0]} is also that of the server to be copied", hint=hint)
+        with ExitStack() as opened:
+            for host in self._places.hosts:
+                opened.enter_context(ssh.lent(host, place))
+            yield Endpoint("127.0.0.1", place.port)
+
+    def has_newer_secrets(self) -> bool:
+        """Whether an operator has changed `.env` on another machine."""
+        return shared_files.is_behind(self._project, self._shared())
+
+    def _shared(self) -> shared_files.Shared | None:
+        """The newest `.env` and authority that the hosts have."""
+        found: list[shared_files.Shared] = []
+
+        def fetch(stack: HostStack) -> None:
+            found.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))
+
+        on_each(self._stacks, fetch)
+        return max(found, key=lambda each: each.version, default=None)
+
+    def containers(self, name: str) -> "Containers":
+        """Those of the host of that service."""
+        return self._stack(name).containers
+
+    def _by_host(self, services: Mapping[str, Service]) -> Mapping[str, Mapping[str, Service]]:
+        return {
+            host: {name: service for name, service in services.items() if self._spec.host_of(name) == host}
+            for host in self._stacks
+        }
+
+
+def _service(name: str) -> str:
+    """The service of a name that `name_of` has given."""
+    return name.partition("@")[0]

@@ -1,0 +1,106 @@
+"""What an operator on another machine needs and git does not hold: `.env`, and the cluster's authority.
+
+It lies beside each node, where only root can read it. Root of a host can read every password of the cluster anyway. A
+version tells what an operator has changed from what a host has missed.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from haop.errors import Refused
+from haop.project import ENV, STATE, Project
+from haop.runtimes.hosts.stack import FILES, HostStack, packed
+from haop.system import state_file
+
+BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
+TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"
+_NAMES = (ENV, f"{STATE}/tls/ca.crt", f"{STATE}/tls/ca.key")
+_DOCUMENT = "operator.json"
+_KNOWN = "shared.json"  # what this folder has written or read last
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """The files, by their paths in the project."""
+
+    version: int
+    files: Mapping[str, str]
+
+
+def fetch(stack: HostStack, node: str) -> Shared | None:
+    """What lies beside a node; None if it has no container yet.
+
+    Raises:
+        HaopError: the host does not answer.
+    """
+    text = stack.containers.read(node, FILES / _DOCUMENT) if stack.containers.inspect(node) else None
+    return _parsed(json.loads(text)) if text else None
+
+
+def write(project: Project, shared: Shared) -> None:
+    """Write them into the project, readable by their owner alone; `.env` last, for whoever runs this again.
+
+    Raises:
+        Refused: one of them exists, with another content.
+    """
+    paths = {project.root / name: content for name, content in shared.files.items()}
+    if other := next((path for path, text in paths.items() if path.exists() and path.read_text() != text), None):
+        raise Refused(f"{other} exists, and is not that of this cluster", hint="move it away")
+    for path, content in sorted(paths.items(), key=lambda entry: entry[0].name == ENV):
+        state_file.replace(path, content, mode=0o600)
+    _remember(project, shared)
+
+
+def settle(project: Project, newest: Shared | None) -> None:
+    """Decide which version this folder's files are, before they are written to the hosts.
+
+    Args:
+        project: with its files.
+        newest: what the hosts have.
+
+    Raises:
+        Refused: an operator has changed them on another machine, and this folder would undo that.
+    """
+    own, known = _own(project), _known(project)
+    if newest and newest.files == own:
+        _remember(project, newest)
+        return
+    if is_behind(project, newest):
+        raise Refused(BEHIND, hint=TAKE_OVER)
+    if known is None or known.files != own:
+        _remember(project, Shared(known.version + 1 if known else 1, own))
+
+
+def is_behind(project: Project, newest: Shared | None) -> bool:
+    """Whether the hosts have other files than this folder, and it was not this folder that changed."""
+    if not newest or newest.files == _own(project):
+        return False
+    known = _known(project)
+    return known is None or (newest.version >= known.version and newest.files != known.files)
+
+
+def share(stack: HostStack, project: Project, node: str) -> None:
+    """Write them beside a node, unless they are there."""
+    shared = _known(project) or Shared(1, _own(project))
+    if fetch(stack, node) != shared:
+        stack.containers.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
+
+
+def _own(project: Project) -> dict[str, str]:
+    return {name: path.read_text(encoding="utf-8") for name in _NAMES if (path := project.root / name).exists()}
+
+
+def _known(project: Project) -> Shared | None:
+    path = project.state / _KNOWN
+    return _parsed(json.loads(path.read_text(encoding="utf-8"))) if path.exists() else None
+
+
+def _parsed(document: Mapping[str, Any]) -> Shared:
+    return Shared(document["version"], {name: text for name, text in document["files"].items() if name in _NAMES})
+
+
+def _remember(project: Project, shared: Shared) -> None:
+    if shared != _known(project):
+        state_file.replace(project.state / _KNOWN, json.dumps(asdict(shared)), mode=0o600)

@@ -1,0 +1,257 @@
+"""Connects to a host's Docker engine through ssh, and finds the source addresses that the host sees.
+
+`docker -H ssh://` opens an ssh connection for each call: 465 ms, and a dead host blocks it for minutes. One forwarded
+socket costs 200 ms once. ssh keeps it for some minutes after its last use, so the next command finds it open.
+"""
+
+import fcntl
+import hashlib
+import os
+import shlex
+import socket
+import stat
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
+from itertools import pairwise
+from os import environ
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from haop.errors import CommandFailed, HaopError, HostSilent, Refused
+from haop.model.config.hosts import HostSpec, is_address
+from haop.model.service import Endpoint
+from haop.system.programs import attached, run
+
+_SECONDS = 10.0
+_OPTIONS = (
+    "BatchMode=yes", "ConnectTimeout=5", "ServerAliveInterval=2", "ServerAliveCountMax=3", "ExitOnForwardFailure=yes",
+    "StreamLocalBindUnlink=yes", "ControlMaster=auto", "ControlPersist=10m",
+)  # fmt: skip
+_KEPT = ("HOME", "SSH_AUTH_SOCK", "DOCKER_CONFIG")
+
+_ANY_PORT = 9  # nothing is sent
+# A connection of its own: a shared one may have begun at a former address.
+_SOURCE_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ControlPath=none")
+# Prints the client's address, then the route to each argument.
+_ASK = (
+    'echo "client $SSH_CONNECTION"; PATH=$PATH:/usr/sbin:/sbin; for peer; do '
+    'found=$(getent ahostsv4 "$peer" | head -n 1); found=${found%% *}; ip -o route get "${found:-$peer}"; done; true'
+)
+
+
+def engine(host: HostSpec) -> str:
+    """The address of the host's Docker engine, as the SDK wants it.
+
+    Raises:
+        HostSilent: ssh cannot connect, or does not get through to the engine; with the reason.
+    """
+    url = urlsplit(host.docker)
+    if url.scheme != "ssh":
+        return host.docker
+    place = _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
+    forwarded = place.with_suffix(".docker")
+    with place.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may begin at once
+        if not _listens(forwarded):
+            _forward(host, place, f"{forwarded}:{host.socket}")
+            if _hangs_up(forwarded):
+                raise _not_forwarded(host, place.with_suffix(".control"))
+    return f"unix://{forwarded}"
+
+
+def of_context(name: str) -> str:
+    """The address of the engine that a context of the `docker` command names.
+
+    Raises:
+        Refused: there is none, or it is reached in a way that haop does not use.
+    """
+    argv = ("docker", "context", "inspect", name, "--format", "{{.Endpoints.docker.Host}}")
+    try:
+        address = run(argv, environment=_environment()).stdout.strip()
+    except CommandFailed as error:
+        raise Refused(f"no Docker context '{name}': {error.message}", hint="docker context ls") from error
+    if not address.startswith(("ssh://", "unix://")):
+        hint = "name its address: --host h1=ssh://ops@h1,10.0.0.1"
+        raise Refused(f"the Docker context '{name}' uses {address}", hint=hint)
+    return address
+
+
+@contextmanager
+def lent(host: HostSpec, place: Endpoint) -> Iterator[None]:
+    """Let the host reach a server of this machine, on the same port of its own loopback, while the context is open.
+
+    A connection that breaks is made again.
+
+    Raises:
+        CommandFailed: ssh cannot connect, or the port is taken there; with its message.
+    """
+    if not host.docker.startswith("ssh:"):
+        yield
+        return
+    options = [word for option in (*_OPTIONS[:5], "ControlPath=none") for word in ("-o", option)]
+    forward = f"127.0.0.1:{place.port}:{place.host}:{place.port}"
+    argv = ("ssh", *options, "-R", forward, *_target(host), "echo ready; while sleep 60; do echo; done")
+    with attached(argv, environment=_environment(), ready="ready"):
+        yield
+
+
+def ssh_port(host: HostSpec) -> int | None:
+    """The port of its sshd, as ssh's configuration has it; None if haop reaches it without ssh."""
+    if not host.docker.startswith("ssh:"):
+        return None
+    settings = run(("ssh", "-G", *_target(host)), environment=_environment()).stdout
+    return next(int(line.split()[1]) for line in settings.splitlines() if line.startswith("port "))
+
+
+def _forward(host: HostSpec, place: Path, sockets: str) -> None:
+    """Have ssh forward the socket; it goes on in the background."""
+    log, control = place.with_suffix(".log"), place.with_suffix(".control")
+    if control.exists():  # an ssh that no longer forwards would only take note of the request
+        _close(host, control)
+    options = [word for option in (*_OPTIONS, f"ControlPath={control}") for word in ("-o", option)]
+    # The process in the background keeps the output open: it goes to a file, and nobody waits for its end.
+    argv = ("sh", "-c", 'exec "$@" >"$0" 2>&1', str(log), "ssh", *options, "-L", sockets, *_target(host), "true")
+    try:
+        run(argv, environment=_environment(), timeout=_SECONDS)
+    except CommandFailed as error:
+        lines: list[str] = []
+        with suppress(OSError):
+            lines = log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
+        reason = lines[-1] if lines else error.message
+        raise HostSilent(
+            f"{host.name} does not answer: {reason}", hint=f"try it: ssh {' '.join(_target(host))} docker version"
+        ) from error
+
+
+def _close(host: HostSpec, control: Path) -> None:
+    with suppress(CommandFailed):
+        run(("ssh", "-O", "exit", "-o", f"ControlPath={control}", *_target(host)), timeout=_SECONDS)
+
+
+def _hangs_up(path: Path) -> bool:
+    """Whether ssh closes a connection to that socket: the host decides on a forwarding only when it is used."""
+    with closing(socket.socket(socket.AF_UNIX)) as link:
+        link.settimeout(1)
+        try:
+            link.connect(str(path))
+            link.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            return not link.recv(1)
+        except OSError as error:
+            return not isinstance(error, TimeoutError)
+
+
+def _not_forwarded(host: HostSpec, control: Path) -> HostSilent:
+    """Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
+
+    Closes the connection, because only a new one gets changed rights.
+    """
+    ask = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
+    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), ask)
+    try:
+        run(argv, environment=_environment(), timeout=_SECONDS)
+    except CommandFailed as error:
+        return HostSilent(
+            f"Docker on {host.name} does not answer: {error.message.splitlines()[-1]}",
+            hint="start Docker there, and add the user of ssh to the group docker",
+        )
+    finally:
+        _close(host, control)
+    return HostSilent(
+        f"the ssh server of {host.name} refuses to forward Docker's socket (see AllowStreamLocalForwarding, "
+        "AllowTcpForwarding and DisableForwarding in sshd_config, and the key's options in authorized_keys)",
+        hint="allow forwarding for this user",
+    )
+
+
+def _target(host: HostSpec) -> tuple[str, ...]:
+    """Whom ssh is to reach, as its arguments."""
+    url = urlsplit(host.docker)
+    name = url.netloc.partition(":")[0]  # not `hostname`, which is in lower case: an alias may have capitals
+    return (*(("-p", str(url.port)) if url.port else ()), "--", name)
+
+
+def _environment() -> dict[str, str]:
+    return {name: os.environ[name] for name in _KEPT if name in os.environ}
+
+
+def _listens(path: Path) -> bool:
+    """Whether ssh still forwards that socket."""
+    with closing(socket.socket(socket.AF_UNIX)) as link:
+        link.settimeout(1)
+        try:
+            link.connect(str(path))
+        except OSError:
+            return False
+    return True
+
+
+def _folder() -> Path:
+    """Where the sockets are: a folder that only this user can enter, with a short path.
+
+    Raises:
+        HaopError: it belongs to another user.
+    """
+    base = os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir()
+    folder = Path(base, f"haop-{os.getuid()}")
+    folder.mkdir(mode=0o700, exist_ok=True)
+    found = folder.lstat()
+    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o077:
+        raise HaopError(f"{folder} is not a folder of this user alone", hint="check who made it, and remove it")
+    return folder
+
+
+def resolved(address: str) -> set[str]:
+    """The IP addresses of a host; none if its name is unknown here. A host with a name listens on IPv4 only."""
+    if is_address(address):
+        return {address}
+    try:
+        return {str(found[4][0]) for found in socket.getaddrinfo(address, None, socket.AF_INET)}
+    except OSError:
+        return set()
+
+
+def routed(addresses: Iterable[str]) -> set[str]:
+    """The addresses with which this machine sends to those; NAT may change them on the way."""
+    found = set()
+    for address in addresses:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as link:
+            link.connect((address, _ANY_PORT))
+            found.add(link.getsockname()[0])
+    return found
+
+
+def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
+    """The addresses of this machine as the host sees them, and those from which the host connects to its peers.
+
+    Only its sshd knows what NAT makes of this machine's address. If ssh takes another way, the routes here decide;
+    if it fails, there is none.
+    """
+    own = resolved(host.address)
+    if not host.docker.startswith("ssh:"):
+        return routed(own), own | routed(address for peer in peers for address in resolved(peer))
+    target, direct, printed = f"ssh://{urlsplit(host.docker).netloc}", False, ""
+    kept = {name: environ[name] for name in ("HOME", "SSH_AUTH_SOCK") if name in environ}
+    with suppress(CommandFailed):
+        direct = is_direct(run(("ssh", "-G", "--", target), environment=kept).stdout, own)
+        family = ("-6" if ":" in host.address else "-4",) if direct else ()
+        argv = ("ssh", *_SOURCE_OPTIONS, *family, "--", target, shlex.join(("sh", "-c", _ASK, "sh", *peers)))
+        printed = run(argv, environment=kept, timeout=_SECONDS).stdout
+    operator = set() if direct and not printed else (direct and after("client", printed)) or routed(own)
+    return operator, own | after("src", printed)
+
+
+def is_direct(settings: str, addresses: set[str]) -> bool:
+    """Whether ssh, with what `ssh -G` prints, takes the same way as a connection to one of these addresses."""
+    values = dict(line.partition(" ")[::2] for line in settings.splitlines())
+    return not {"proxyjump", "proxycommand"} & values.keys() and bool(resolved(values["hostname"]) & addresses)
+
+
+def after(word: str, printed: str) -> set[str]:
+    """The IP addresses that follow a word.
+
+    >>> after("src", "10.0.0.2 dev eth0 src 10.0.0.1 uid 0 src nothing")
+    {'10.0.0.1'}
+    """
+    return {second for first, second in pairwise(printed.split()) if first == word and is_address(second)}

@@ -1,0 +1,265 @@
+"""One host of a cluster over several machines: its containers, and the files that they need there."""
+
+import hashlib
+import io
+import re
+import socket
+import tarfile
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cached_property
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Any
+
+from haop.errors import HaopError, HostSilent, Refused
+from haop.model import admission
+from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
+from haop.model.config.spec import node_image
+from haop.model.service import Kind, Service
+from haop.project import ENV, Project
+from haop.runtimes.compose import preflight
+from haop.runtimes.hosts import ssh
+from haop.system.clock import SYSTEM_CLOCK
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from haop.docker.compose import Compose
+    from haop.docker.containers import Containers
+
+FILES = PurePosixPath("/etc/haop")
+PATRONI = "patroni.yml"
+_DIGEST = "digest"
+_BESIDE = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
+_ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+RECORD = PurePosixPath("/etc/haop/etcd-version")
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+
+class HostStack:
+    """The containers of one host. Nothing connects to it before its first use."""
+
+    def __init__(self, project: Project, identity: str | None, host: HostSpec) -> None:
+        self._project = project
+        self._identity = identity
+        assert project.spec.places, "the specification has no hosts"
+        self._places = project.spec.places
+        self.host = host
+        self._silent: HostSilent | None = None
+        self._silent_at = 0.0
+
+    @cached_property
+    def containers(self) -> "Containers":
+        """Its containers, through Docker's API."""
+        from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        return Containers(self._project.spec.name, self._identity, connect=self._connect)
+
+    @property
+    def compose(self) -> "Compose":
+        """Runs `docker compose` for its part of the stack."""
+        from haop.docker.compose import Compose  # noqa: PLC0415 - see above
+
+        return Compose(self._project.stack / f"{self.host.name}.yaml", self._project.root / ENV, ssh.engine(self.host))
+
+    @cached_property
+    def sources(self) -> tuple[set[str], set[str]]:
+        """See `sources.seen_by`."""
+        return ssh.seen_by(self.host, [host.address for host in self._places.hosts if host != self.host])
+
+    def _connect(self) -> Any:
+        """A Docker client, unless that was in vain a moment ago: a dead host costs its deadline only once."""
+        from haop.docker.engine import connect  # noqa: PLC0415 - see above
+
+        if self._silent and SYSTEM_CLOCK.monotonic() - self._silent_at < _REMEMBERED_SECONDS:
+            raise self._silent
+        try:
+            return connect(ssh.engine(self.host), _ANSWER_SECONDS)
+        except Refused as error:
+            self._silent = HostSilent(f"{self.host.name} does not answer: {error.message}", hint=error.hint)
+        except HostSilent as error:
+            self._silent = error
+        self._silent_at = SYSTEM_CLOCK.monotonic()
+        raise self._silent
+
+    def forget(self, error: HostSilent) -> HostSilent:
+        """Connect again next time: the host was there, and is silent now. Returns the reason, with the host's name."""
+        if error is not self._silent:
+            self.__dict__.pop("containers", None)
+            self._silent = HostSilent(f"{self.host.name} does not answer any more", hint=error.hint)
+            self._silent_at = SYSTEM_CLOCK.monotonic()
+        return self._silent
+
+    def require_free_ports(self, wanted: Mapping[str, Sequence[int]]) -> None:
+        """Refuse ports of stopped services on which something else listens.
+
+        Raises:
+            Refused: names the port.
+        """
+        for service, ports in wanted.items():
+            if (found := self.containers.inspect(service)) and found["State"]["Running"]:
+                continue
+            for port in ports:
+                with suppress(OSError), socket.create_connection((self.host.address, port), _CONNECT_SECONDS):
+                    hint = "stop what listens there (ss -ltnp), or choose another port in haop.toml"
+                    raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
+
+    def check_base(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> None:
+        """Before a build from the nodes' image: pull it, and refuse an unusable one. Refuse an unusable device."""
+        from haop.docker.compose import pull  # noqa: PLC0415 - see above
+
+        base = node_image(self._project.spec)
+        built = {each.image for each in services.values() if each.image and base in each.arguments.values()}
+        if not all(map(self.containers.has_image, built)):
+            if not self.containers.has_image(base):
+                pull(base, ssh.engine(self.host), say)
+            preflight.check_base(self._project.spec, self.containers)
+        for device in {device for each in services.values() for device in each.devices}:
+            image = next(filter(self.containers.has_image, built), base)
+            require_usable(self.containers, self.host.name, device, image)
+
+    def check_etcd(self) -> None:
+        """Refuse to downgrade its member of etcd."""
+        member = f"{VOTER}{self.host.name}"
+        require_not_older(member, known(self.containers, member), self._places.etcd_version)
+
+    def remember_etcd(self) -> None:
+        """Write the version of its member of etcd into that member's volume, which outlives the container."""
+        member, record = f"{VOTER}{self.host.name}", RECORD
+        if (had := known(self.containers, member)) and self.containers.read(member, record) != had.encode():
+            self.containers.put(member, record.parent, packed({record.name: had}, 0))
+
+    def create(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> Sequence[str]:
+        """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
+        from haop.runtimes.compose.preflight import hash_of  # noqa: PLC0415 - see above
+
+        self.check_etcd()
+        existing = {name: found for name in services if (found := self.containers.inspect(name))}
+        hashes = self.compose.hashes() if existing else {}
+        outdated = [name for name, found in existing.items() if hash_of(found) != hashes.get(name)]
+        running = [name for name in outdated if existing[name]["State"]["Running"]]
+        if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
+            self.compose.build([services[name] for name in due], self.containers.has_image, say)
+            self.compose.run("up", "--no-start", "--no-deps", *due, say=say)
+            self.check_etcd()  # after `haop down` its volume can be read only now
+        self.remember_etcd()
+        return running
+
+    def admitted(self, node: str) -> admission.Admitted:
+        """The addresses that a node admits beside those of `haop.toml`. It has a container."""
+        return admission.parsed(self.containers.read(node, FILES / admission.FILE))
+
+    def provide(self, service: Service) -> bool:
+        """Write the files of a service into its own volume. Returns whether they have changed."""
+        # A script is copied there, too; the servers' user runs it.
+        scripts = [each for each in self._project.stack.iterdir() if each.suffix in _BESIDE] if service.script else []
+        shared = {each.name: each.read_text(encoding="utf-8") for each in scripts}
+        secrets = {str(path): text for path, text in service.secrets.items()}
+        if service.kind is Kind.NODE:
+            secrets[PATRONI] = admission.applied(secrets[PATRONI], self.admitted(service.name), self._places)
+        digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
+        if self.containers.read(service.name, FILES / _DIGEST) == digest.encode():
+            return False
+        owner = _owner(service.user)
+        self.containers.put(service.name, FILES, packed(shared, owner, 0o444))
+        self.containers.put(service.name, FILES, packed({**secrets, _DIGEST: digest}, owner))
+        return True
+
+    def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
+        """Change one of the files that `provide` has written; its next call writes them all again."""
+        found, content = self.containers.inspect(service), self.containers.read(service, FILES / file)
+        if not found or not content:
+            raise HaopError(f"{service} has no file {FILES / file}", hint="haop up")
+        changed = {_DIGEST: "", file: change(content.decode())}
+        self.containers.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
+
+
+def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostSilent]:
+    """Act on all hosts at once. Returns those that do not answer, with the reason.
+
+    Raises:
+        HaopError: it failed on a host; or none of them answers.
+    """
+
+    def attempt(stack: HostStack) -> HostSilent | None:
+        try:
+            act(stack)
+        except HostSilent as error:
+            return error
+        return None
+
+    with ThreadPoolExecutor(len(stacks), thread_name_prefix="host") as pool:
+        results = dict(zip(stacks, pool.map(attempt, stacks.values()), strict=True))
+    silent = {name: error for name, error in results.items() if error}
+    if len(silent) == len(results):
+        raise next(iter(silent.values()))
+    return silent
+
+
+def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
+    """A tar archive of files; by default only their owner can read them, and run those that are scripts."""
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+        for name, text in files.items():
+            entry, content = tarfile.TarInfo(name), text.encode()
+            entry.size, entry.mode, entry.uid, entry.gid = len(content), mode, owner, owner
+            entry.mode |= 0o100 if name.endswith(".sh") else 0
+            entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server sees from it that it has to read the file again
+            archive.addfile(entry, io.BytesIO(content))
+    return packed.getvalue()
+
+
+def _owner(user: str | None) -> int:
+    return int(user) if user and user.isdecimal() else 0
+
+
+def newest(texts: Iterable[str]) -> str | None:
+    """The highest version among these versions and names of images; None if none has one.
+
+    >>> newest(["3.6.9", "quay.io/coreos/etcd:v3.6.14-arm64", "10.0.0.1:5000/etcd:latest", ""])
+    '3.6.14'
+    """
+    found = (match[1] for text in texts if (match := re.search(r"(?:^|:v?)(\d+\.\d+\.\d+)(?![.\d])", text)))
+    return max(found, key=lambda version: tuple(map(int, version.split("."))), default=None)
+
+
+def known(containers: "Containers", member: str) -> str | None:
+    """The highest version that a member has had; None if it has no container, without which its volume is closed."""
+    if not (found := containers.inspect(member)):
+        return None
+    return newest([found["Config"]["Image"], (containers.read(member, RECORD) or b"").decode()])
+
+
+def require_not_older(member: str, had: str | None, wanted: str) -> None:
+    """Refuse a downgrade.
+
+    Raises:
+        Refused: names both versions.
+    """
+    if had and newest([had, wanted]) != wanted:
+        raise Refused(
+            f"{member} has run etcd {had}, and would be downgraded to {wanted}",
+            hint=f'upgrade haop on this machine, or set version = "{had}" under [etcd] in haop.toml',
+        )
+
+
+def require_usable(containers: "Containers", host: str, device: str, image: str) -> None:
+    """Refuse a device with which a node would not start, or which it could not use.
+
+    Raises:
+        Refused: with the commands for that host.
+    """
+    from haop.docker.helpers import is_writable  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    if not is_writable(containers, image, device, WATCHDOG):
+        raise Refused(
+            f"{host} has no device {device} that the user postgres (999) may write",
+            hint=f"{watchdog_hint(device)}; or remove watchdog under [patroni] in haop.toml",
+        )

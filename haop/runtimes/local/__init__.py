@@ -1,0 +1,1 @@
+"""The runtime `local`: services are processes of this machine. Begin with `runtime.py`."""

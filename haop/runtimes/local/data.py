@@ -1,0 +1,388 @@
+"""The folders below `.haop/local/`: each node's data, fence marker, log and secrets."""
+
+import fcntl
+import logging
+import os
+import shutil
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property
+from io import FileIO
+from pathlib import Path, PurePath, PurePosixPath
+
+import psutil
+
+from haop.errors import CommandFailed, HaopError, Refused
+from haop.model.service import Service
+from haop.runtimes import fence_marker, kept_wal
+from haop.runtimes.local import logs, preflight, processes
+from haop.system import files, private_files
+from haop.system.privileges import RunAs
+from haop.system.programs import run
+from haop.system.state_file import sync_folder
+from haop.system.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
+
+LOG = "log"  # what the node script and the server print
+_CHUNK = 2**17
+
+_SEGMENTS = Path("/proc/sysvipc/shm")  # Linux only
+
+
+# The folders below `.haop/local/`: each node's data, fence marker, log and secrets.
+#
+# They belong to the servers' user, who can replace any file with a link, a pipe or a huge file. So haop as root uses only
+# that user's rights there. Files that haop must be able to trust are elsewhere.
+
+
+class LocalFolders:
+    """The folders of a cluster's nodes."""
+
+    def __init__(self, home: Path, user: str | None) -> None:
+        self.home = home
+        self._user = user
+
+    @cached_property
+    def run_as(self) -> RunAs:
+        """The user who runs the servers."""
+        return preflight.choose(self._user, self.home)
+
+    @contextmanager
+    def _as_server_user(self) -> Iterator[None]:
+        """Use the rights of the servers' user. Reports a parent folder that this user cannot enter."""
+        try:
+            with self.run_as.files():
+                yield
+        except PermissionError:
+            preflight.check_reach(self.home, self.run_as)
+            raise
+
+    @property
+    def cluster(self) -> Path:
+        """The folder that all nodes share."""
+        return self.home / "cluster"
+
+    def data(self, name: str) -> Path:
+        """The data directory."""
+        return self.home / name / "data"
+
+    def beside(self, name: str, what: str) -> Path:
+        """A path beside the data directory."""
+        return self.home / name / f"data.{what}"
+
+    def record(self, name: str) -> Path:
+        """The record of the node's process; it belongs to haop and not to the servers' user."""
+        return self.home.with_name("processes") / f"{name}.json"
+
+    @contextmanager
+    def starting(self, name: str) -> Iterator[None]:
+        """Let one process at a time start a service, as Docker does: a drill may start it while the guard does.
+
+        Raises:
+            DeadlineExceeded: another process does not complete its start.
+        """
+        path = self.record(name).with_suffix(".lock")
+        path.parent.mkdir(parents=True, exist_ok=True)
+
+        def acquired() -> bool:
+            with suppress(BlockingIOError):
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return True
+            return False
+
+        with FileIO(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)) as lock:
+            wait_until(acquired, deadline=60, pause=0.01, waiting_for=f"another process to start {name}")
+            yield
+
+    def holds(self, name: str, path: PurePath) -> bool:
+        """Whether the data directory has the path."""
+        with self._as_server_user():
+            return os.path.exists(self.data(name) / path)  # noqa: PTH110 - Path.exists() raises without permission
+
+    def read(self, name: str, path: PurePath) -> bytes | None:
+        """A file of the data directory; None if it does not exist."""
+        return files.whole(self.pieces(name, path, 0), path) if self.holds(name, path) else None
+
+    def pieces(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
+        """The chunks of a file from an offset on; nothing if it does not exist."""
+        with suppress(FileNotFoundError):
+            with self._as_server_user():
+                descriptor = private_files.regular(self.data(name) / path)
+            with os.fdopen(descriptor, "rb") as file:
+                file.seek(offset)
+                while piece := file.read(_CHUNK):
+                    yield piece
+
+    def prepare(self, service: Service) -> Path:
+        """Create the folders and secrets of a service; returns its folder."""
+        home, built = self.home / service.name, service.files if service.build is None else {}  # an image's are none
+        files = {name: path.read_text() for name, path in built.items()}
+        if not os.path.lexists(self.home):
+            # Renamed into place only after the change of owner: others access it as the servers' user.
+            temporary = self.home.with_name(f"{self.home.name}.new")
+            temporary.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._chown(temporary)
+            temporary.rename(self.home)
+        self._chown(self.home)
+        if os.path.ismount(home):  # not a link; a newly mounted disk belongs to root
+            self._chown(home)
+        with self._as_server_user():
+            home.mkdir(mode=0o700, exist_ok=True)  # it may be a link to another disk
+            for folder in (self.cluster, home / "secrets", *([home / "files"] if files else [])):
+                private_files.folder(folder)
+            for path, text in service.secrets.items():
+                private_files.write(home / "secrets" / path, text)
+            for name, text in files.items():  # the servers' user may not be able to read them where they are
+                private_files.write(home / "files" / name, text)
+        return home
+
+    def give(self, folder: Path) -> None:
+        """Let the servers' user write into an empty folder that `haop.toml` names.
+
+        Raises:
+            Refused: it does not exist: a disk may not be mounted there now. Or it has files of another user.
+        """
+        if not folder.is_dir():
+            raise Refused(f"the folder {folder} does not exist", hint="mount its disk, or create it")
+        if self.run_as.switches and folder.stat().st_uid != self.run_as.uid:
+            if any(each.name != "lost+found" for each in folder.iterdir()):
+                hint = f"if they are this cluster's: chown -R {self.run_as.name} {folder}"
+                raise Refused(f"the files in {folder} do not belong to {self.run_as.name}", hint=hint)
+            self._chown(folder)
+
+    def _chown(self, folder: Path) -> None:
+        """Change the owner to the servers' user."""
+        if self.run_as.switches:
+            os.chown(folder, self.run_as.uid, self.run_as.gid, follow_symlinks=False)
+
+    @contextmanager
+    def log_to_append(self, name: str) -> Iterator[int]:
+        """A descriptor that appends to a node's log."""
+        with self._as_server_user():
+            descriptor = private_files.opened(self.home, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
+        try:
+            os.set_blocking(descriptor, True)
+            logs.end_last_line(descriptor)
+            yield descriptor
+        finally:
+            os.close(descriptor)
+
+    def remove(self, name: str) -> None:
+        """Delete a node's files; the folder is last, so that this can be repeated. The target of a link stays."""
+        self.record(name).unlink(missing_ok=True)
+        self.record(name).with_suffix(".lock").unlink(missing_ok=True)
+        release(self.data(name), self.run_as)
+        if (self.home / name).is_symlink():
+            (self.home / name).unlink()
+        else:
+            shutil.rmtree(self.home / name)
+
+    def names(self) -> list[str]:
+        """The names of the existing folders."""
+        with self._as_server_user():
+            return sorted(folder.name for folder in self.home.glob("*/"))
+
+    def has_log(self, name: str) -> bool:
+        """Whether a server has ever run in the folder."""
+        with self._as_server_user():
+            return any((self.home / name).glob("log*"))
+
+    def clear(self) -> None:
+        """Delete everything."""
+        for name in self.names():
+            self.remove(name)
+        shutil.rmtree(self.home, ignore_errors=True)
+
+    def fenced(self, name: str) -> bool:
+        """Whether the node's marker prevents it from being the primary."""
+        return bool(word := self.word(name)) and fence_marker.keeps_back(word)
+
+    def word(self, name: str) -> str:
+        """The text of the fence marker; "" if there is none."""
+        marker = self.beside(name, "fence")
+        try:
+            with self._as_server_user():
+                return fence_marker.parse(private_files.first_line(marker, fence_marker.BYTES_AT_MOST))
+        except FileNotFoundError:
+            return ""
+        except OSError:
+            return fence_marker.UNKNOWN
+
+    def mark(self, name: str, word: str) -> None:
+        """Write the fence marker atomically, and flush it to disk.
+
+        Raises:
+            HaopError: the marker could not be written.
+        """
+        marker = self.beside(name, "fence")
+        try:
+            with self._as_server_user():
+                private_files.write(marker, f"{word}\n", self.beside(name, "fence.room"))
+                sync_folder(marker.parent)
+        except OSError as error:
+            hint = "do not promote another node; check the disk"
+            raise HaopError(f"cannot write the fence marker of {name}: {error.strerror}", hint=hint) from error
+
+    def seal(self, name: str) -> None:
+        """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
+        try:
+            with self._as_server_user(), files.opened(self.data(name)) as folder:
+                if os.fstat(folder).st_uid == self.run_as.uid:
+                    files.ensure(folder, fence_marker.CONF, fence_marker.line(name))
+                    files.ensure(folder, fence_marker.NOTE, fence_marker.note(name, self.beside(name, "fence").name))
+        except FileNotFoundError:
+            return
+        except (OSError, HaopError) as error:
+            _LOG.warning("cannot seal the data of %s: %s", name, error)
+
+    def give_back(self, name: str) -> None:
+        """Restore the marker from before a rebuild, unless the clone has already replaced the data."""
+        with self._as_server_user():
+            replaced = os.path.lexists(self.beside(name, "replaced"))
+        if not fence_marker.is_rebuild(self.word(name)) or replaced:
+            return
+        if word := fence_marker.before_rebuild(self.word(name)):
+            self.mark(name, word)
+        else:
+            with self._as_server_user():
+                private_files.remove(self.beside(name, "fence"))
+
+
+class LocalData:
+    """The files in the nodes' folders, also while the nodes are stopped."""
+
+    def __init__(self, folders: LocalFolders) -> None:
+        self._folders = folders
+
+    @property
+    def _run_as(self) -> RunAs:
+        """The servers' user; haop.toml may name one that does not exist, and not every command needs it."""
+        return self._folders.run_as
+
+    def read(self, name: str, path: PurePosixPath) -> bytes | None:
+        """Read from the data directory."""
+        return self._folders.read(name, path)
+
+    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+        """Read from the data directory."""
+        return self._folders.pieces(name, path, offset)
+
+    def holds(self, name: str, path: PurePosixPath) -> bool:
+        """Whether the data directory has the file."""
+        return self._folders.holds(name, path)
+
+    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:  # noqa: ARG002 - the protocol's signature
+        """Nothing to copy: all servers run as the same user and can read the original files."""
+        return PurePosixPath(self._folders.data(name) / files[0].parent)
+
+    def take_back(self, to: str) -> None:
+        """Nothing to do: `lend` copies nothing."""
+
+    def collect(self, name: str, into: Path) -> Sequence[str]:
+        """Copy the WAL that was kept beside the data directory."""
+        return kept_wal.collect(self._folders.beside(name, kept_wal.FOLDER), into, self._run_as)
+
+    def discard(self, name: str, kept: Sequence[str]) -> None:
+        """Remove kept WAL."""
+        with self._run_as.files():
+            kept_wal.discard(self._folders.beside(name, kept_wal.FOLDER), kept)
+
+    def process(self, name: str) -> psutil.Process | None:
+        """The running process of a node; None if there is none."""
+        return processes.find(self._folders.record(name), self._folders.data(name), self._run_as)
+
+    def clear_lock(self, name: str) -> None:
+        """Remove the lock file of a server that has died, after killing its remaining children.
+
+        PostgreSQL tests the old process with signal 0, and a zombie still responds. If process 1 of the system does not
+        collect zombies, that never ends.
+        """
+        self.end_all(name)
+        release(self._folders.data(name), self._run_as)  # a clone may replace this directory
+        with self._run_as.files():
+            (self._folders.data(name) / "postmaster.pid").unlink(missing_ok=True)
+
+    def fence(self, name: str, *, damaged: bool = False) -> None:
+        """Kill the node, write its fence marker, verify that no process uses its data directory."""
+        self.end_all(name)
+        if process := self.process(name):
+            processes.kill(process)  # a node script, which has another working directory
+        self._folders.mark(name, fence_marker.fenced(self._folders.word(name), damaged=damaged))
+        self._folders.seal(name)
+        self.end_all(name)  # a server that was started meanwhile; from now on none can start
+        if self.process(name):
+            hint = "do not promote another node while it is running"
+            raise HaopError(f"cannot fence {name}: it is still running", hint=hint)
+
+    def fence_dead(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+        """False: `fence` waits for nothing but the kernel anyway."""
+        return False
+
+    def enforce(self, name: str) -> str | None:
+        """Kill servers whose working directory is the data directory of a fenced node."""
+        if not self._is_sealed(name):
+            return None
+        self._folders.seal(name)
+        if found := self.intruder(name):
+            self.end_all(name)
+        return found
+
+    def readmit(self, name: str, *, rebuild: bool = False) -> None:
+        """Change the marker from "fenced" to "rejoin"; the node script removes it once the node is a standby."""
+        self.enforce(name)
+        self._folders.mark(name, fence_marker.readmitted(name, self._folders.word(name), rebuild=rebuild))
+
+    def reinstate(self, name: str) -> None:
+        """Change the marker from "fenced" to "reinstate"; the node script removes it."""
+        self.enforce(name)
+        self._folders.mark(name, fence_marker.reinstated(name, self._folders.word(name)))
+
+    def replace(self, name: str) -> None:
+        """Change the marker to "restored"; the node script does the rest."""
+        self._folders.mark(name, fence_marker.RESTORED)
+
+    def replacing(self, name: str) -> bool:
+        """According to its marker."""
+        return self._folders.word(name) == fence_marker.RESTORED
+
+    def rejoining(self, name: str) -> bool:
+        """According to its marker."""
+        return self.process(name) is not None and fence_marker.is_on_its_way(self._folders.word(name))
+
+    def rebuilding(self, name: str) -> bool:
+        """According to its marker."""
+        return fence_marker.is_rebuild(self._folders.word(name))
+
+    def give_back(self, name: str) -> None:
+        """Restore the marker from before a rebuild, unless the clone has already replaced the data."""
+        self._folders.give_back(name)
+
+    def intruder(self, name: str) -> str | None:
+        """The server process that runs on a fenced node's data; None if there is none, or no fence."""
+        found = processes.server_in(self._folders.data(name)) if self._is_sealed(name) else None
+        return f"process {found}" if found else None
+
+    def end_all(self, name: str) -> None:
+        """Kill every server process that uses a node's data directory."""
+        processes.end_all(self._folders.data(name), self._run_as.uid)
+
+    def _is_sealed(self, name: str) -> bool:
+        return fence_marker.requires_seal(
+            self._folders.word(name), lambda: bool(processes.recorded(self._folders.record(name), self._run_as))
+        )
+
+
+def release(data: Path, owner: RunAs) -> None:
+    """Remove the segment that killed servers of a data directory have left; nothing if a process still uses it.
+
+    PostgreSQL does this only when it starts again in the same directory. For a directory that is deleted or replaced
+    the segment would stay until the machine restarts, and a machine has 4096 of them (SHMMNI).
+    """
+    with suppress(OSError, CommandFailed):
+        with owner.files():
+            key = data.stat().st_ino % 2**32  # as PostgreSQL chooses it
+        for line in _SEGMENTS.read_text().splitlines()[1:]:
+            segment = [int(field) for field in line.split()]
+            if segment[0] % 2**32 == key and segment[6] == 0 and segment[7] == owner.uid:
+                run(("ipcrm", "--shmem-id", str(segment[1])), run_as=owner, cwd=Path("/"))

@@ -1,0 +1,304 @@
+"""Finds, freezes and kills the processes of nodes on this machine."""
+
+import json
+import logging
+import os
+import signal
+import socket
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import dropwhile
+from pathlib import Path
+
+import psutil
+
+from haop.errors import HaopError
+from haop.system import private_files
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.pids import HAS_PROC, alive, identity, paused
+from haop.system.privileges import RunAs
+from haop.system.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
+
+SERVER = "postgres"  # the kernel's name of each server process, whatever its title
+
+
+def remember(record: Path, pid: int) -> None:
+    """Record the process of a node."""
+    if (known := identity(pid)) is None:
+        record.unlink(missing_ok=True)
+        return
+    record.parent.mkdir(exist_ok=True)
+    making = record.with_suffix(".new")  # a guard reads it at any moment
+    making.write_text(json.dumps({"pid": pid, "identity": known}), encoding="utf-8")
+    making.replace(record)
+
+
+def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
+    """The recorded process of a node, if it is running and belongs to that user."""
+    with suppress(OSError, ValueError, KeyError, psutil.Error):
+        noted = json.loads(record.read_text(encoding="utf-8"))
+        process = psutil.Process(noted["pid"])
+        if identity(noted["pid"]) == noted["identity"] and process.uids().real == owner.uid and alive(process):
+            return process
+    return None
+
+
+def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
+    """The running process of a node: the recorded one, else that user's postmaster in the data directory."""
+    if process := recorded(record, owner):
+        return process
+    with suppress(OSError, ValueError, psutil.Error):
+        process = psutil.Process(holder(data, owner))
+        with owner.files():
+            works = works_in(process.pid, data)
+        if works and process.uids().real == owner.uid and alive(process):
+            return process
+    return None
+
+
+def holder(data: Path, owner: RunAs) -> int:
+    """The process ID in a data directory's lock file; negative for a single-user server, as in a rewind.
+
+    Raises:
+        OSError, ValueError: there is no lock file, or it cannot be read.
+    """
+    with owner.files():
+        return int(private_files.first_line(data / "postmaster.pid"))
+
+
+def started_with(process: psutil.Process, data: Path) -> Path:
+    """The path of the data directory when the server started; it differs if a folder was moved since."""
+    with suppress(psutil.Error):
+        end = "/".join(("", *data.parts[-4:]))  # .haop/local/NODE/data
+        return next((Path(word) for word in process.cmdline() if word.endswith(end)), data)
+    return data
+
+
+def named(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
+    """The recorded process IDs of a node, running or not."""
+    found = set()
+    with suppress(OSError, ValueError, KeyError):
+        found.add(int(json.loads(record.read_text(encoding="utf-8"))["pid"]))
+    with suppress(OSError, ValueError):
+        found.add(holder(data, owner))
+    return frozenset(pid for pid in found if pid > 0)
+
+
+def all_paused(process: psutil.Process) -> bool:
+    """Whether a signal has stopped the process and all its children, as far as a signal can.
+
+    One that has ended stays a zombie, and one that waits for a disk stops afterwards.
+    """
+    still = {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE, psutil.STATUS_DISK_SLEEP}
+    with suppress(psutil.NoSuchProcess):
+        return paused(process) and all(child.status() in still for child in process.children())
+    return False
+
+
+def freeze(process: psutil.Process, name: str) -> None:
+    """Stop a process and all its children with SIGSTOP; `name` is what it is called in an error.
+
+    Raises:
+        DeadlineExceeded: it is not stopped.
+    """
+    process.suspend()
+    for child in process.children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            child.suspend()
+    wait_until(
+        lambda: paused(process) or not alive(process),
+        deadline=10,
+        pause=0.001,
+        waiting_for=f"{name} to pause",
+        hint="a disk or network file system may hang",
+    )
+
+
+def unfreeze(process: psutil.Process) -> None:
+    """Continue them with SIGCONT."""
+    with suppress(psutil.NoSuchProcess):
+        for member in (*process.children(recursive=True), process):
+            with suppress(psutil.NoSuchProcess):
+                member.resume()
+
+
+def kill(process: psutil.Process) -> None:
+    """Kill a process and all its children with SIGKILL. It is stopped first, so that it cannot fork meanwhile."""
+    _LOG.debug("kill process %d and its children", process.pid)
+    with suppress(psutil.NoSuchProcess):
+        process.suspend()
+        family = [process, *process.children(recursive=True)]
+        for member in family:
+            with suppress(psutil.NoSuchProcess):
+                member.kill()
+        await_end(family)
+
+
+def await_end(processes: Iterable[psutil.Process], seconds: float = 10.0) -> None:
+    """Wait until all processes have exited.
+
+    Raises:
+        HaopError: one of them is still running: SIGKILL has no effect on a process that waits for a disk.
+    """
+    end = time.monotonic() + seconds
+    waiting = list(processes)
+    while waiting := [process for process in waiting if alive(process)]:
+        if time.monotonic() > end:
+            hint = "check the disks: a disk or network file system may hang"
+            raise HaopError(f"process {waiting[0].pid} does not exit", hint=hint)
+        time.sleep(0.001)
+
+
+def port_holder(port: int) -> str | None:
+    """What uses a TCP port of this machine; None if the port is free."""
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except PermissionError:
+            return "the system (ports below 1024 need root)"
+        except OSError:
+            return _listener(port)
+    return None
+
+
+def _listener(port: int) -> str:
+    with suppress(psutil.Error):
+        for held in psutil.net_connections("tcp"):
+            if held.status == psutil.CONN_LISTEN and held.laddr and held.laddr.port == port and held.pid:
+                process = psutil.Process(held.pid)
+                return f"process {held.pid} ({' '.join(process.cmdline()[:3]) or process.name()}){_deleted(process)}"
+    return "another user's process"
+
+
+def _deleted(process: psutil.Process) -> str:
+    """A remark on a server whose data directory was deleted: only this process still has the data."""
+    with suppress(psutil.Error, OSError):
+        link = str(Path(f"/proc/{process.pid}/cwd").readlink()) if HAS_PROC else ""
+        if link.endswith(" (deleted)"):
+            return ", whose data directory was deleted: save its data with pg_dump before you stop it"
+    return ""
+
+
+# Finds and kills all PostgreSQL processes by their working directory, the data directory.
+#
+# The children of a postmaster may survive it and continue to write.
+
+
+def end_all(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_CLOCK) -> None:
+    """Kill every PostgreSQL process that works in a data directory with SIGKILL, and verify that none is left.
+
+    Only processes of `user`: the path could be a link to another user's data.
+
+    All processes get the signal in one pass. If a postmaster has died and its sessions have not, there may be hundreds
+    of busy ones. Processes that they have forked meanwhile are in the next pass.
+
+    Raises:
+        HaopError: a process is still running, or belongs to another user.
+    """
+    deadline, folder = clock.monotonic() + seconds, _identity(data)
+    left: list[int] = []
+    with _realtime_priority():
+        while left := list(dropwhile(lambda pid: not _works_in(pid, folder), left)) or _kill_servers(folder, user):
+            if clock.monotonic() > deadline:
+                hint = "check the disks: a disk or network file system may hang"
+                raise HaopError(f"process {left[0]} does not exit", hint=hint)
+            clock.sleep(0.001)
+
+
+@contextmanager
+def _realtime_priority() -> Iterator[None]:
+    """Give this thread real-time priority, if the system allows it (root; CAP_SYS_NICE).
+
+    Hundreds of busy sessions would delay it, and a nice value does not help: Linux first distributes CPU time among
+    terminal sessions (sched(7), autogroup), and each PostgreSQL process has its own.
+    """
+    with ExitStack() as afterwards:
+        with suppress(AttributeError, OSError):  # not available on macOS and musl
+            before = os.sched_getscheduler(0), os.sched_getparam(0)
+            os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+            afterwards.callback(os.sched_setscheduler, 0, *before)
+        yield
+
+
+def _kill_servers(folder: tuple[int, int] | None, user: int) -> list[int]:
+    """Send SIGKILL to the servers in a folder; returns their process IDs. Other programs, like a shell, are spared."""
+    return [pid for pid in _pids() if _works_in(pid, folder) and _kill_server(pid, folder, user)]
+
+
+def server_in(data: Path) -> int | None:
+    """The ID of a PostgreSQL process that works in a data directory; None if there is none."""
+    folder = _identity(data)
+    for pid in _pids():
+        with suppress(OSError, psutil.Error):
+            if _works_in(pid, folder) and _name(pid) == SERVER:
+                return pid
+    return None
+
+
+def _kill_server(pid: int, folder: tuple[int, int] | None, user: int) -> bool:
+    """Kill a process if it is a server; returns whether it was. Avoids psutil, which takes 3 ms per process."""
+    handle = None
+    try:
+        handle = os.pidfd_open(pid) if hasattr(os, "pidfd_open") else None
+        if _name(pid) != SERVER or not _works_in(pid, folder):  # checked again: another process may have this ID now
+            return False
+        if (owner := _user(pid)) != user:
+            raise HaopError(
+                f"process {pid} is a PostgreSQL server of user {owner} in the data directory of user {user}",
+                hint="haop did not start it; check who did",
+            )
+        if handle is None:
+            psutil.Process(pid).kill()
+        else:
+            signal.pidfd_send_signal(handle, signal.SIGKILL)
+    except (ProcessLookupError, FileNotFoundError, psutil.NoSuchProcess):
+        return False
+    finally:
+        if handle is not None:
+            os.close(handle)
+    return True
+
+
+def _name(pid: int) -> str:
+    if not HAS_PROC:
+        return psutil.Process(pid).name()
+    with open(f"/proc/{pid}/comm", "rb", buffering=0) as file:  # noqa: PTH123 - as _identity
+        return file.read().decode(errors="replace").strip()
+
+
+def _user(pid: int) -> int:
+    """The real user ID of a process. The owner of its /proc folder does not work: it is root while a process exits."""
+    if not HAS_PROC:
+        return psutil.Process(pid).uids().real
+    with open(f"/proc/{pid}/status", "rb", buffering=0) as file:  # noqa: PTH123 - as _identity
+        return int(file.read().partition(b"\nUid:")[2].split()[0])
+
+
+def works_in(pid: int, data: Path) -> bool:
+    """Whether a process has this working directory; for PostgreSQL's processes that is the data directory.
+
+    The path does not matter: a link, a bind mount or a container's path also match.
+    """
+    return _works_in(pid, _identity(data))
+
+
+def _works_in(pid: int, folder: tuple[int, int] | None) -> bool:
+    with suppress(psutil.Error):
+        return folder is not None and folder == _identity(f"/proc/{pid}/cwd" if HAS_PROC else psutil.Process(pid).cwd())
+    return False
+
+
+def _identity(path: str | Path) -> tuple[int, int] | None:
+    try:
+        folder = os.stat(path)  # noqa: PTH116 - twice as fast, and every failover needs this
+    except OSError:
+        return None
+    return folder.st_dev, folder.st_ino
+
+
+def _pids() -> list[int]:
+    return [int(name) for name in os.listdir("/proc") if name.isdigit()] if HAS_PROC else psutil.pids()  # noqa: PTH208

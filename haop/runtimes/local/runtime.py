@@ -1,0 +1,295 @@
+"""Runs services as processes of this machine.
+
+Each service has a folder below `.haop/local/`: `data`, the fence marker `data.fence` beside it, `log`, `secrets/`.
+All nodes share `cluster/`. `.haop/processes/` records the process of each node.
+"""
+
+import shutil
+import signal
+import threading
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+import psutil
+
+from haop.errors import CommandFailed, DeadlineExceeded, Refused
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceState, State
+from haop.postgres import binaries
+from haop.runtimes import fence_marker
+from haop.runtimes.base import RESTORED, STOP_SECONDS, Step
+from haop.runtimes.local import exits, logs, preflight, processes
+from haop.runtimes.local.data import LocalData, LocalFolders
+from haop.system import pids
+from haop.system.privileges import RunAs
+from haop.system.programs import pieces, run, spawn
+from haop.system.waiting import wait_until
+
+_HOST = "127.0.0.1"
+_LOG_SECONDS = 2.0
+_SCRIPT_SECONDS = 7 * 24 * 3600.0  # of a large backup
+_VERSION = PurePosixPath("PG_VERSION")
+
+
+class LocalRuntime:
+    """Runs nodes as processes. Their network cannot be disconnected."""
+
+    def __init__(self, spec: ClusterSpec, state: Path, stack: Path) -> None:
+        self._spec = spec
+        self._state = state
+        self._stack = stack
+        self._folders = LocalFolders(state / "local", spec.local.user)
+        self._seen: dict[str, tuple[int, str | None]] = {}  # by `frozen`
+
+    @cached_property
+    def data(self) -> LocalData:
+        """The data in the nodes' folders."""
+        return LocalData(self._folders)
+
+    @property
+    def run_as(self) -> RunAs:
+        """The user who runs the servers."""
+        return self._folders.run_as
+
+    @cached_property
+    def tls(self) -> bool:
+        """Whether this machine's build of PostgreSQL supports TLS."""
+        return binaries.has_tls(self._installed)
+
+    @property
+    def remark(self) -> str | None:
+        """The user who runs the servers, if haop runs as root."""
+        return f"running as root: servers run as user '{self.run_as.name}'" if self.run_as.switches else None
+
+    @property
+    def networks(self) -> Sequence[str]:
+        """Only the loopback address."""
+        return (f"{_HOST}/32",)
+
+    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:  # noqa: ARG002 - peers use the same address
+        """The loopback address and the node's port."""
+        return Endpoint(_HOST, self._spec.node(name).port)
+
+    def check(self, settings: str) -> None:
+        """Refuse ports in use, unusable folders, a missing PostgreSQL, and settings that it rejects."""
+        preflight.check_length(self._state)
+        preflight.check_writable(self._state)
+        preflight.check_reach(self._folders.home, self.run_as)
+        for node in self._spec.nodes:
+            with self.run_as.files():
+                preflight.check_data(self._folders.data(node.name), self._spec.postgres, self._folders.cluster)
+            if self.state(node.name).state in {State.STOPPED, State.ABSENT}:
+                preflight.check_port(node)
+            else:
+                with self.run_as.files():
+                    preflight.check_port_unchanged(node, self._folders.data(node.name))
+        if self._spec.require_tls and not self.tls:
+            raise Refused(
+                "database.require_tls: this machine's PostgreSQL has no TLS", hint="set it to false in haop.toml"
+            )
+        preflight.check_settings(settings, self._installed)
+
+    def provide(self, services: Mapping[str, Service]) -> None:
+        """Create folders, secrets and logs, owned by the servers' user."""
+        for service in services.values():
+            self._folders.prepare(service)
+
+    def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:  # noqa: ARG002 - too short to report progress
+        """Create only the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
+        self.provide(services)
+        _ = self._bindir
+        return [each.name for each in services.values() if each.kind is Kind.SIDECAR and self._is_outdated(each)]
+
+    def _is_outdated(self, service: Service) -> bool:
+        """Whether it runs with other settings. Those of a node are in files."""
+        if not (process := self.data.process(service.name)):
+            return False
+        _, wanted = self._program(service)
+        with suppress(psutil.NoSuchProcess):
+            return not wanted.items() <= process.environ().items()
+        return False
+
+    def refresh(self, names: Sequence[str]) -> None:
+        """Nothing to do: servers read the files themselves."""
+
+    def orphans(self) -> Sequence[str]:
+        """Folders of nodes that `haop.toml` no longer names."""
+        known = {"cluster", *(node.name for node in self._spec.nodes), *self._spec.sidecars}
+        return [name for name in self._folders.names() if name not in known and self._folders.has_log(name)]
+
+    def remove(self, name: str) -> None:
+        """Stop the node and delete its folder."""
+        self.stop(name)
+        self.kill(name)
+        self._folders.remove(name)
+
+    def state(self, name: str) -> ServiceState:
+        """The state from the process table and the node's folder."""
+        data = self._folders.data(name)
+        fenced, intruder = self._folders.fenced(name), self.data.intruder(name)
+        if process := self.data.process(name):
+            old = processes.started_with(process, data)
+            state = State.PAUSED if pids.paused(process) else State.RUNNING
+            return ServiceState(state, fenced, origin=str(old.parents[3]), files_missing=old != data, intruder=intruder)
+        if self._folders.holds(name, _VERSION):
+            needs_rebuild = fence_marker.needs_rebuild(self._folders.word(name))
+            return ServiceState(State.STOPPED, fenced, intruder=intruder, needs_rebuild=needs_rebuild)
+        port = next((node.port for node in self._spec.nodes if node.name == name), None)
+        holder = processes.port_holder(port) if port else None
+        return ServiceState(State.ABSENT, fenced, remark=f"port {port} is in use by {holder}" if holder else None)
+
+    def start(self, service: Service) -> None:
+        """Start the node script, which then becomes the server."""
+        with self._folders.starting(service.name):
+            if self.state(service.name).state not in {State.RUNNING, State.PAUSED}:
+                self._spawn(service)
+
+    def _spawn(self, service: Service) -> None:
+        argv, environment = self._program(service)
+        if service.volume and service.volume.source:
+            self._folders.give(Path(service.volume.source))
+        self.data.clear_lock(service.name)
+        with self._folders.log_to_append(service.name) as log:
+            pid = spawn(argv, log=log, run_as=self.run_as, environment=environment, cwd=Path("/"))
+        try:
+            processes.remember(self._folders.record(service.name), pid)
+        except OSError:
+            processes.kill(psutil.Process(pid))
+            raise
+
+    def run_script(self, service: Service, *arguments: str) -> str:
+        """As the servers' user."""
+        argv, environment = self._program(service)
+        done = run(
+            (*argv, *arguments), run_as=self.run_as, environment=environment, cwd=Path("/"), timeout=_SCRIPT_SECONDS
+        )
+        return done.stdout
+
+    def run_apart(
+        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    ) -> Generator[bytes, None, None]:
+        """As the servers' user. The network is this machine's, so the script must not use it."""
+        argv, environment = self._program(service)
+        place = self._folders.beside(node or service.name, RESTORED)
+        more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": str(place.parent / "secrets/superuser_password")}
+        yield from pieces(
+            (*argv, *arguments), say, run_as=self.run_as, environment={**environment, **more}, cwd=Path("/")
+        )
+
+    def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
+        """How a service's script is called, and its environment; its files are in place."""
+        home = self._folders.prepare(service)
+        environment = {
+            **service.environment,
+            "HAOP_LISTEN": _HOST,
+            "HAOP_PORT": str(service.port),
+            "PGDATA": str(self._folders.data(service.name)),
+            "HAOP_BINDIR": str(self._bindir),
+            "HAOP_STACK": str(self._stack),
+            "HAOP_SECRETS": str(home / "secrets"),
+            "HAOP_CLUSTER": str(self._folders.cluster),
+        }
+        assert service.script, "a process has no image with an entrypoint"
+        script = (home / "files" if service.script in service.files else self._stack) / service.script
+        return ("sh", str(script), *service.command), environment
+
+    def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
+        """PostgreSQL's fast shutdown: ends sessions, writes a checkpoint, sends all WAL to the standbys."""
+        if not (process := self.data.process(name)):
+            return
+        self.resume(name)
+        wait_until(  # an interrupted rewind would leave unusable data
+            lambda: self._folders.word(name) != fence_marker.REWINDING or not self.data.process(name),
+            deadline=seconds,
+            waiting_for=f"the rewind of {name}",
+            hint=f"haop logs --node {name}",
+        )
+        with suppress(psutil.NoSuchProcess):
+            if process.name() == processes.SERVER:
+                process.send_signal(signal.SIGINT)
+                processes.await_end([process], seconds=seconds)
+            else:
+                processes.kill(process)  # the node script is still cloning or looking for a primary
+        self._await_log(name)
+
+    def kill(self, name: str) -> None:
+        """Kill the postmaster and all its children with SIGKILL."""
+        if process := self.data.process(name):
+            processes.kill(process)
+
+    def pause(self, name: str) -> None:
+        """Freeze the postmaster and all its children with SIGSTOP. A process that waits for a disk stops later."""
+        if process := self.data.process(name):
+            processes.freeze(process, name)
+
+    def resume(self, name: str) -> None:
+        """Continue them with SIGCONT."""
+        if process := self.data.process(name):
+            processes.unfreeze(process)
+
+    def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
+        """From the kernel."""
+        folders = {name: (self._folders.record(name), self._folders.data(name)) for name in names}
+        return exits.exits(folders, self.run_as, until)
+
+    def frozen(self, name: str) -> bool:
+        """As SIGSTOP does it."""
+        if name in self._seen and pids.is_awake(*self._seen[name]):
+            return False
+        if process := self.data.process(name):
+            self._seen[name] = process.pid, pids.identity(process.pid)
+        return process is not None and processes.all_paused(process)
+
+    def psql(self) -> Path | None:
+        """The psql beside the servers' programs; the system's if only the servers' user may run those."""
+        found = self._installed
+        if found.run_as and found.run_as.switches:
+            return Path(system) if (system := shutil.which("psql")) else None
+        return found.bindir / "psql"
+
+    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+        """With `volumes`, delete everything below `.haop/local/`; else there is nothing to do."""
+        if volumes:
+            for name in self._folders.names():
+                say(str(self._folders.home / name))
+            self._folders.clear()
+
+    @cached_property
+    def _installed(self) -> binaries.Installation:
+        return binaries.installation(self._spec.postgres, self._spec.local.bindir, self.run_as)
+
+    @cached_property
+    def _bindir(self) -> Path:
+        """The PostgreSQL programs for the servers' user: the installed ones, or a copy of the pip package."""
+        found = self._installed
+        try:
+            run((str(found.bindir / "postgres"), "--version"), run_as=self.run_as, cwd=Path("/"))
+        except CommandFailed as error:
+            if not found.wheel:
+                hint = "make the folder readable for that user"
+                raise Refused(f"user '{self.run_as.name}' cannot run {found.bindir}/postgres", hint=hint) from error
+            return preflight.copied(found, self._state)
+        return found.bindir
+
+    def _await_log(self, name: str) -> None:
+        """Wait briefly until the log is complete, unless the node runs. Programs that it started may keep it open."""
+        with suppress(DeadlineExceeded):
+            wait_until(
+                lambda: self.data.process(name) or logs.is_complete(self._folders.home, name, self.run_as),
+                deadline=_LOG_SECONDS,
+                pause=0.005,
+                waiting_for=f"the log of {name}",
+            )
+
+    def logs(
+        self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
+    ) -> Iterator[LogLine]:
+        """From the nodes' log files. After a stop, waits for the last lines."""
+        if not newest_first:
+            return logs.merged(self._folders.home, names, self.run_as, follow=follow, since=since)
+        (name,) = names
+        self._await_log(name)
+        return logs.newest_first(self._folders.home, name, self.run_as)
