@@ -10,7 +10,7 @@ import statistics
 import sys
 import time
 
-from haop.engines.streaming import unconfirmed
+from haop.engines.streaming import unconfirmed_standbys
 from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
@@ -59,7 +59,9 @@ def hang(cluster: Cluster, primary: str, after: float) -> float:
             for pid in senders:
                 os.kill(pid, signal.SIGCONT)
             wait_until(
-                lambda: not unconfirmed.names(cluster.project), deadline=120, waiting_for="both to confirm again"
+                lambda: not unconfirmed_standbys.names(cluster.project),
+                deadline=120,
+                waiting_for="both to confirm again",
             )
 
 

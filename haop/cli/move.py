@@ -17,8 +17,7 @@ from haop.cli.options import (
 )
 
 if TYPE_CHECKING:
-    from haop.engines.base import Note, Promotion
-    from haop.engines.salvaged import Salvage
+    from haop.engines.base import Note, Promotion, Salvage
 
 
 def register(app: typer.Typer) -> None:

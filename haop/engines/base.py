@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol, TypeAlias, TypeVar, runtime_checkable
 
-from haop.engines.salvaged import Salvage
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.restarts import Restarts
@@ -14,6 +13,8 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
+
+ARCHIVED = "the archive"  # instead of the name of a dead primary
 
 Plan_co = TypeVar("Plan_co", covariant=True)
 Result_co = TypeVar("Result_co", covariant=True)
@@ -23,6 +24,55 @@ SETTLED_SECONDS = 5.0
 REJOIN_SECONDS = 300.0  # time for a node to replay, or to be rewound, before it streams
 # Called with each event ("fenced", "promoted", ...) and its node, as soon as it has happened.
 Note: TypeAlias = Callable[[str, str], None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Salvage:
+    """WAL of a dead primary that a standby lacked, and how much of it the standby has replayed."""
+
+    node: str | None  # the dead primary, or the archive; None: no node has a primary's data
+    standby: str
+    begin: Lsn  # the standby's position before the salvage
+    end: Lsn | None  # the end of the dead primary's WAL; None: unknown
+    reached: Lsn  # the standby's position now
+    seconds: float
+    trouble: str | None = None  # why the salvage is incomplete
+    damaged: bool = False  # the WAL is damaged, and the salvage therefore incomplete
+
+    @property
+    def complete(self) -> bool:
+        """Whether the standby has all WAL of the dead primary."""
+        return self.trouble is None
+
+    @property
+    def bytes(self) -> int:
+        """Bytes of the dead primary's WAL that the standby has replayed."""
+        return max(0, self.reached - self.begin)
+
+    @property
+    def missing_bytes(self) -> int | None:
+        """Bytes of WAL that the standby still lacks; None: unknown."""
+        if self.complete:
+            return 0
+        return max(0, self.end - self.reached) if self.end else None
+
+    @property
+    def summary(self) -> str:
+        """The result in one sentence."""
+        if self.complete and not self.bytes:
+            return f"{self.standby} already had all WAL of {self.node}"
+        span = f"{self.begin} to {self.reached}"
+        salvaged = f"salvaged {self.bytes} bytes of WAL of {self.node}, {span}, in {self.seconds:.2f} s"
+        if self.complete:
+            return salvaged
+        if self.missing_bytes is None:
+            place = f" (it would be in pg_wal of {self.node})" if self.node and self.node != ARCHIVED else ""
+            missing = f"WAL after {self.reached} may be missing on {self.standby}{place}: {self.trouble}"
+        else:
+            place = f" (they are in {'' if self.node == ARCHIVED else 'pg_wal of '}{self.node})" if self.node else ""
+            lacks = f"{self.missing_bytes} bytes of WAL, {self.reached} to {self.end}"
+            missing = f"{lacks}, are missing on {self.standby}{place}: {self.trouble}"
+        return f"{salvaged}; {missing}" if self.bytes else missing
 
 
 def ignored(event: str, node: str) -> None:
@@ -297,3 +347,46 @@ class Rejoining:
 
     def __str__(self) -> str:
         return self.summary
+
+
+@runtime_checkable
+class Replaceable(Protocol):
+    """An engine whose cluster can take the place of another cluster, or give its place to one."""
+
+    def follow(self, progress: Progress) -> None:
+        """Copy the cluster that `moved.source` names, and go on replicating from it. Nobody can write here.
+
+        Raises:
+            Refused: it has data that cannot follow.
+        """
+
+    def await_last(self, last: Lsn) -> None:
+        """Wait until every node of the copy that runs has the record at that position.
+
+        Raises:
+            HaopError: it does not arrive, or no node runs.
+        """
+
+    def retire(self, progress: Progress) -> Lsn:
+        """Stop all nodes cleanly. Returns the position of the primary's last record. `up` would undo it.
+
+        Raises:
+            HaopError: the primary did not shut down cleanly.
+        """
+
+    def seal(self) -> None:
+        """From now on no node becomes a primary by itself, whoever starts it and from where.
+
+        Raises:
+            HaopError: that is not possible now.
+        """
+
+    def unsealable(self) -> str | None:
+        """Why `seal` is not possible now; None if it is."""
+
+    def take_over(self, last: Lsn, progress: Progress) -> None:
+        """Promote a node that has that record, unless it was done before.
+
+        Raises:
+            HaopError: none has it; nothing was promoted.
+        """

@@ -1,18 +1,29 @@
-"""The nodes of a cluster: what every engine knows of them, and how it asks them."""
+"""What all engines do with their nodes: observe them, verify replication, choose a switchover's candidate."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from dataclasses import replace
+from functools import partial
 
-from haop.engines.observation import observe_cluster
-from haop.model.config.spec import Durability
+from haop.engines.base import Switch
+from haop.errors import Refused
+from haop.model.config.spec import ClusterSpec, Durability
+from haop.model.lsn import Lsn
 from haop.model.server import Role, Server
-from haop.model.service import Endpoint
-from haop.model.status import ClusterStatus
-from haop.postgres import observe
+from haop.model.service import Endpoint, ServiceState, State
+from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
+from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Sessions
+from haop.postgres.connection import BoundedConnection, Sessions, connected
+from haop.postgres.errors import Unanswered
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
+
+_REPLAY_SECONDS = 60.0
+_ENDED = {State.STOPPED, State.ABSENT}
 
 
 class Nodes:
@@ -48,3 +59,130 @@ class Nodes:
     def role_on_disk(self, name: str) -> Role | None:  # noqa: ARG002 - an engine may know it
         """The role in which a node would start with its data; None: it has none, or nobody but the engine knows it."""
         return None
+
+
+def observe_cluster(
+    spec: ClusterSpec,
+    runtime: Runtime,
+    ask: Callable[[str], Server],
+    role_on_disk: Callable[[str], Role | None],
+    silent: frozenset[str] = frozenset(),
+) -> ClusterStatus:
+    """Query the runtime and all servers. Nodes that do not answer cost one timeout, not the sum of theirs.
+
+    Args:
+        spec: of the cluster.
+        runtime: that runs it.
+        ask: what the server of a node says of itself; raises `Unanswered`.
+        role_on_disk: the role in which a node would start; called if a running server refuses haop.
+        silent: nodes that are known not to answer; their servers are not queried.
+    """
+    names = [node.name for node in spec.nodes]
+    observe_node = partial(_node, runtime=runtime, ask=ask, role_on_disk=role_on_disk, silent=silent)
+    with ThreadPoolExecutor(max_workers=len(names), thread_name_prefix="observe") as pool:
+        status = ClusterStatus(tuple(pool.map(observe_node, names)), SYSTEM_CLOCK.now())
+    if status.primary and any(map(status.lost_by_primary, status.standbys)):
+        # The primary may have answered before it wrote WAL that a standby has by now: query it again.
+        primary = observe_node(status.primary.name)
+        status = replace(status, nodes=tuple(primary if n.name == primary.name else n for n in status.nodes))
+    return status
+
+
+def _node(
+    name: str,
+    *,
+    runtime: Runtime,
+    ask: Callable[[str], Server],
+    role_on_disk: Callable[[str], Role | None],
+    silent: frozenset[str],
+) -> NodeStatus:
+    endpoint, service = runtime.endpoint(name), runtime.state(name)
+    if reason := _unavailable(service) or ("no answer" if name in silent else None):
+        return Unreachable(name=name, endpoint=endpoint, service=service, reason=reason)
+    try:
+        server = ask(name)
+    except Unanswered as error:
+        primarys = error.kind is NoAnswer.DENIED and role_on_disk(name) is Role.PRIMARY
+        return Unreachable(
+            name=name,
+            endpoint=endpoint,
+            service=service,
+            reason=error.message,
+            kind=error.kind,
+            code=error.code,
+            has_primary_data=primarys,
+        )
+    return Reachable(name=name, endpoint=endpoint, service=service, server=server)
+
+
+def _unavailable(service: ServiceState) -> str | None:
+    """Why that server cannot answer; None if it should."""
+    match service.state:
+        case State.ABSENT:
+            return "no data yet"
+        case State.PAUSED:
+            return "paused"
+        case State.UNKNOWN:
+            return service.remark or "its host does not answer"
+        case State.STOPPED:
+            return "fenced" if service.fenced else f"stopped ({service.remark})" if service.remark else "stopped"
+        case State.RUNNING:
+            return None
+
+
+def verify_replay(nodes: Nodes, observed: ClusterStatus) -> None:
+    """Write a token, and wait until every standby whose replay is neither paused nor delayed has replayed it.
+
+    Raises:
+        DeadlineExceeded: a standby has not.
+    """
+    assert observed.primary
+    with connected(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as link:
+        token = replication.write_token(link, f"haop {SYSTEM_CLOCK.now().isoformat()}")
+    await_replay(nodes, token, observed.replaying)
+
+
+def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> None:
+    """Wait until each of these standbys has replayed that position.
+
+    Raises:
+        DeadlineExceeded: a standby has not.
+    """
+    for standby in standbys:
+        with connected(standby.endpoint, nodes.accounts.admin) as link:
+            wait_until(
+                partial(replication.replayed, link, position),
+                deadline=_REPLAY_SECONDS,
+                pause=0.005,
+                waiting_for=f"{standby.name} to replay {position}",
+                hint="a long query on the standby may block replay",
+            )
+
+
+def have_started(nodes: Nodes, names: Iterable[str]) -> bool:
+    """Whether each of these nodes answers, or has ended."""
+    observed = nodes.observe()
+    found = [observed.node(name) for name in names]
+    return all(isinstance(node, Reachable) or node.service.state in _ENDED for node in found)
+
+
+def choose(status: ClusterStatus, to: str | None, ready: Collection[str] = ()) -> Switch:
+    """The primary, and the standby to promote: `to`, or the one that has replayed the most WAL.
+
+    A standby that is not among the `ready` ones, or is delayed, is chosen only if there is no other.
+
+    Raises:
+        NoPrimary: there is no primary, or two.
+        Refused: no standby is streaming, or `to` is not.
+    """
+    if not status.primary:
+        raise no_primary_error(status, "a switchover needs one primary that answers", "see what to do: haop status")
+    old = status.primary.name
+    if to == old:
+        raise Refused(f"{to} is already the primary")
+    streaming = [node for node in status.standbys if status.streams(node.name) and to in {None, node.name}]
+    if not streaming:
+        problem = f"{to} is not streaming from {old}" if to else f"no standby is streaming from {old}"
+        raise Refused(f"{problem}: writes would be lost", hint="see why: haop status")
+    best = max(streaming, key=lambda node: (node.name in ready, node.server.replay_hold is None, node.server.lsn))
+    return Switch(old, best.name)

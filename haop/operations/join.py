@@ -1,6 +1,6 @@
 """`haop join`: take over a cluster over several hosts on another machine, from a copy of its project folder."""
 
-from haop.engines import passwords
+from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.project import ENV, Project, certificates
 from haop.project.audit import record
@@ -37,7 +37,7 @@ def join(project: Project) -> str:
         raise HaopError("; ".join(dict.fromkeys(reasons)), hint=f"copy {ENV} and .haop/tls from the folder of haop up")
     newest = max(found, key=lambda name: found[name].version)
     shared_files.write(project, found[newest])
-    passwords.remember(project, project.secrets())
+    primary_setup.remember(project, project.secrets())
     certificates.issue(project.tls, "haop", "127.0.0.1")
     HostsRuntime(project, project.secrets().cluster_id).admit()
     record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.control import guarding
-from haop.engines.replaceable import Replaceable
+from haop.engines.base import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import ClusterSpec, slot_of
 from haop.model.lsn import Lsn

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from haop.engines.streaming import unconfirmed
+from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
@@ -73,7 +73,7 @@ def test_a_standby_that_has_as_much_as_the_archive_is_promoted(shared: Cluster, 
     shared.runtime.kill(old)
     support.set_aside(shared, old)
     # Killed before the promotion, and repeated.
-    unconfirmed.promoting(shared.project, standby, archived=True)
+    unconfirmed_standbys.promoting(shared.project, standby, archived=True)
     done = failover.execute(shared, None, lambda *_: None)
     assert done.complete
     assert support.sql(shared, standby, f"SELECT 1 FROM ledger WHERE id = {600 + switched}", database="shop")
@@ -182,7 +182,7 @@ def test_commits_wait_for_a_standby_and_the_archive_or_for_who_is_left(runtime: 
             wait_until(lambda: waits_for(cluster) == wanted, deadline=10, waiting_for=wanted)
 
         become(f'ANY 2 ("{first}", "{ARCHIVE}")')
-        assert unconfirmed.names(cluster.project) == {second}
+        assert unconfirmed_standbys.names(cluster.project) == {second}
         keep(100.0)
         assert not keep(100.0 + STEADY_SECONDS)
         cluster.runtime.kill(first)
@@ -202,4 +202,4 @@ def test_commits_wait_for_a_standby_and_the_archive_or_for_who_is_left(runtime: 
         await_archived(cluster)
         up(cluster, Quiet())
         assert ARCHIVE in waits_for(cluster)
-        assert ARCHIVE not in unconfirmed.names(cluster.project)
+        assert ARCHIVE not in unconfirmed_standbys.names(cluster.project)

@@ -9,7 +9,7 @@ from typing import Any
 
 from haop.control import guarding
 from haop.engines.base import Note, Promotion
-from haop.engines.streaming.keeping import StreamingKeeper
+from haop.engines.streaming.guard_actions import StreamingKeeper
 from haop.guard.guard import Guard
 from haop.model.service import Service
 from haop.operations.cluster import Cluster

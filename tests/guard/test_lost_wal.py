@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from haop.control import guarding
-from haop.engines.streaming import upstream
+from haop.engines.streaming import following
 from haop.errors import HaopError
 from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.cluster import Cluster
@@ -65,7 +65,7 @@ def lose(cluster: Cluster) -> tuple[str, str]:
     assert done.node == near
     start_inconsistent(cluster, far, near)
     wait_until(
-        lambda: upstream.needs_lost_wal(support.streaming(cluster), far, near),
+        lambda: following.needs_lost_wal(support.streaming(cluster), far, near),
         deadline=30,
         waiting_for="it to be known",
     )

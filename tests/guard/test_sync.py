@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from haop.control import guarding
-from haop.engines.streaming import unconfirmed
+from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
 from haop.guard.flush_progress import FlushProgress, advance
@@ -48,7 +48,7 @@ def test_a_standby_is_written_down_before_it_is_not_waited_for_and_until_it_has_
     ):
         up(shop, Quiet())
         old, standby = support.primary_of(shop), support.standby_of(shop)
-        assert not unconfirmed.names(shop.project)
+        assert not unconfirmed_standbys.names(shop.project)
         confirming, making = SyncStandbys(support.streaming(shop)), shop.project.state / "guard" / "behind.new"
 
         def keep(now: float) -> tuple[str, ...]:
@@ -67,7 +67,7 @@ def test_a_standby_is_written_down_before_it_is_not_waited_for_and_until_it_has_
         [told] = keep(102.0 + DEGRADE_SECONDS)
         assert f"{old} no longer waits for it; commits are on {old} only" in told
         wait_until(lambda: asked(shop) == "", deadline=10, waiting_for="the names to be gone")
-        assert unconfirmed.names(shop.project) == {standby}
+        assert unconfirmed_standbys.names(shop.project) == {standby}
         shown = haop("-C", str(shop.project.root), "status", "--json")
         assert "sync-unsatisfied" in shown.out
 
@@ -76,9 +76,9 @@ def test_a_standby_is_written_down_before_it_is_not_waited_for_and_until_it_has_
         assert keep(200.0) == keep(199.0 + STEADY_SECONDS) == ()
         [told] = keep(201.0 + STEADY_SECONDS)
         assert told == f"{standby} is streaming; {old} waits for it"
-        assert unconfirmed.names(shop.project) == {standby}, "until it has confirmed, it may lack writes"
+        assert unconfirmed_standbys.names(shop.project) == {standby}, "until it has confirmed, it may lack writes"
         wait_until(lambda: keep(210.0), deadline=30, waiting_for="it to have everything")
-        assert not unconfirmed.names(shop.project)
+        assert not unconfirmed_standbys.names(shop.project)
 
         promoted_only_when_the_loss_is_accepted(shop, old, standby, haop)
 
@@ -121,11 +121,13 @@ def test_a_guard_lets_writes_go_on_without_the_last_standby_and_waits_for_it_aga
             gone = time.monotonic()
             at_work.await_writes()
             assert time.monotonic() - gone > DEGRADE_SECONDS / 2, "writes waited for the standby"
-            assert unconfirmed.names(shop.project) == {standby}
+            assert unconfirmed_standbys.names(shop.project) == {standby}
             assert f"no confirmation from {standby} for" in events(shop, "guard sync")[-1]
             assert "sync-unsatisfied" in {finding.code for finding in status.observe(shop).findings}
             support.by_hand(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
-            wait_until(lambda: not unconfirmed.names(shop.project), deadline=120, waiting_for="it to confirm again")
+            wait_until(
+                lambda: not unconfirmed_standbys.names(shop.project), deadline=120, waiting_for="it to confirm again"
+            )
             assert standby in asked(shop)
             at_work.await_writes()
         assert not at_work.lost()
@@ -163,7 +165,7 @@ def test_writes_do_not_wait_for_senders_that_are_stopped(runtime: str) -> None:
                 found = look(watching, found, at)
                 assert confirming.reconcile(shop.engine.observe(), at, unconfirmed_seconds=found.unconfirmed_seconds)
                 wait_until(lambda: asked(shop) == "", deadline=10, waiting_for="the names to be gone")
-                assert unconfirmed.names(shop.project) == names
+                assert unconfirmed_standbys.names(shop.project) == names
             finally:
                 for (pid,) in pids:
                     os.kill(int(str(pid)), signal.SIGCONT)

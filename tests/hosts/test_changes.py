@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.patroni import etcd_members
+from haop.engines.patroni import etcd_members
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 

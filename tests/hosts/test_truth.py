@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from haop.engines.patroni import shared_settings
+from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import ConnectionFailed, HostSilent
 from haop.etcd import client
@@ -252,18 +252,18 @@ def test_without_standbys_writes_wait_with_sync_strict_and_else_go_on_with_a_fin
         return write
 
     with edited(shop, "# sync_strict", "sync_strict") as strict, ThreadPoolExecutor() as pool:
-        shared_settings.converge(strict.engine, primary)
+        dynamic_configuration.converge(strict.engine, primary)
         for node in shop.engine.observe().standbys:
             shop.runtime.kill(node.name)
         wait_until(has_lost_both, deadline=30, waiting_for="Patroni to notice")
         write = waiting_write(pool, "one_copy")
         assert "commits are blocked" in found(strict)["sync-unsatisfied"].message
 
-        shared_settings.converge(shop.engine, primary)
+        dynamic_configuration.converge(shop.engine, primary)
         write.result()
         assert "on the primary only" in found(shop)["sync-unsatisfied"].message
 
-        shared_settings.converge(strict.engine, primary)
+        dynamic_configuration.converge(strict.engine, primary)
         write = waiting_write(pool, "two_copies")
         done = command("up", "--yes")
         assert done.code == 0, done.out + done.err

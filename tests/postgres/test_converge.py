@@ -274,7 +274,7 @@ def test_new_passwords_in_env_become_those_of_the_servers(shop: Shop, monkeypatc
     new_passwords(shop)
     # Killed when the superuser's is changed, and no other; then another one is chosen.
     with monkeypatch.context() as patched:
-        patched.setattr("haop.engines.passwords._remember", _killed)
+        patched.setattr("haop.engines.primary_setup._remember", _killed)
         with pytest.raises(KeyboardInterrupt):
             shop.up(never)
     new_passwords(shop)

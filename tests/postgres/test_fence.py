@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from haop.engines.streaming import fences
-from haop.engines.streaming.reinstating import reinstate
+from haop.engines.streaming import promotions
+from haop.engines.streaming.recovery import reinstate
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.operations import failover, rejoin, status
@@ -121,7 +121,7 @@ def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_t
     other = next(node.name for node in shop.project.spec.nodes if node.name != old)
     with served_by_hand(shop, old):
         with pytest.raises(HaopError, match=f"no standby promoted: {old} is fenced, but was started again"):
-            fences.require(support.streaming(shop).data, shop.project.spec, other)
+            promotions.require(support.streaming(shop).data, shop.project.spec, other)
         assert not status.observe(shop).status.fence_broken
     with served_by_hand(shop, old):
         assert failover.execute(shop, None, quiet).node == other

@@ -12,11 +12,11 @@ from typing import Any
 import psycopg
 import pytest
 
-from haop.engines import verifying
-from haop.engines.salvaged import Salvage
-from haop.engines.streaming import candidate, members
+from haop.engines import nodes
+from haop.engines.base import Salvage
 from haop.engines.streaming import failover as module
-from haop.engines.streaming.returning import start_rejoin
+from haop.engines.streaming import members
+from haop.engines.streaming.guard_actions import start_rejoin
 from haop.engines.streaming.salvage import salvage_wal
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
@@ -85,7 +85,7 @@ def report(cluster: Cluster, standby: str, *, snapshot: bool) -> Iterator[None]:
     awaited(cluster, primary, "SELECT 1 FROM pg_replication_slots WHERE active AND xmin IS NULL")
     support.sql(cluster, primary, "DROP TABLE IF EXISTS big")
     support.sql(cluster, primary, "CREATE TABLE big AS SELECT generate_series(1, 1000) AS i")
-    verifying.verify_replay(support.streaming(cluster), cluster.engine.observe())
+    nodes.verify_replay(support.streaming(cluster), cluster.engine.observe())
     with closing(support.connect(cluster, standby, cluster.accounts.admin)) as session:
         session.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
         session.execute("SELECT 1" if snapshot else "SELECT count(*) FROM big")
@@ -189,7 +189,7 @@ def test_who_would_replay_for_long_is_promoted_only_where_salvage_makes_nobody_e
     folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch, haop: Haop, disk: str
 ) -> None:
     """A standby that is delayed on purpose has received a little more than one that has replayed everything."""
-    monkeypatch.setattr(candidate, "MUCH_BYTES", 2**20)
+    monkeypatch.setattr(module, "MUCH_BYTES", 2**20)
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         support.sql(cluster, "db2", "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
         support.sql(cluster, "db2", "SELECT pg_reload_conf()")

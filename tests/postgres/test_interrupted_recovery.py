@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.engines.streaming.stopping import shutdown_checkpoint
+from haop.engines.streaming.shutdown import shutdown_checkpoint
 from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import failover, rejoin, switchover

@@ -22,7 +22,7 @@ SECONDS = {"local": (3.0, 2.5, 1.0), "compose": (5.0, 6.0, 1.5)}
 ROWS = 1000
 # What a converge has to change, alternately.
 CHANGES = ("max_connections up", "a password", "max_connections down", "every password")
-_CONVERGING, _RESTARTING = "haop.engines.streaming.converging", "haop.engines.streaming.restarting"
+_CONVERGING, _RESTARTING = "haop.engines.streaming.converge", "haop.engines.streaming.restart"
 # Where the first boot is killed; what is changed then; where the `up` that applies it is killed.
 POINTS = {
     "initialising_and_standby_restarted": (
@@ -43,7 +43,7 @@ POINTS = {
     "not_verified_and_password_not_recorded": (
         "before verify",
         "a password",
-        "before haop.engines.passwords.remember",
+        "before haop.engines.primary_setup.remember",
     ),
 }
 LAST = "after haop.operations.converge.restart"

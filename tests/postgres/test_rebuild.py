@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from haop.engines.streaming import rebuilding
+from haop.engines.streaming import rejoin as rebuilding
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines.streaming.returning import start_rejoin
+from haop.engines.streaming.guard_actions import start_rejoin
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
 from haop.model.service import State

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines import verifying
-from haop.engines.streaming import unconfirmed
+from haop.engines import nodes
+from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.salvage import _layout, _source, salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard.acts import Acts
@@ -69,7 +69,7 @@ def diverge(cluster: Cluster, *, rows: int = ROWS, wal_mb: int = 0) -> tuple[str
     old, standby = support.primary_of(cluster), support.standby_of(cluster)
     support.sql(cluster, old, "DROP TABLE IF EXISTS paid")
     support.sql(cluster, old, "CREATE TABLE paid (id int, body text)")
-    verifying.await_replay(support.streaming(cluster), *_flushed(cluster, old))
+    nodes.await_replay(support.streaming(cluster), *_flushed(cluster, old))
     support.cut_stream(cluster, standby)
     support.sql(cluster, old, f"INSERT INTO paid SELECT generate_series(1, {rows})")
     for _ in range(wal_mb):
@@ -127,7 +127,7 @@ def test_every_row_that_only_the_dead_primary_had_is_there(shop: Cluster, wal_mb
 def test_where_nothing_is_missing_nothing_is_set(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     before = log(shop, standby).count("restore_command")
-    verifying.await_replay(support.streaming(shop), *_flushed(shop, old))
+    nodes.await_replay(support.streaming(shop), *_flushed(shop, old))
     shop.runtime.kill(old)
     done = failover.execute(shop, None, quiet)
     assert [(found.complete, found.bytes) for found in done.salvaged] == [(True, 0)]
@@ -167,7 +167,7 @@ def test_a_standby_that_may_lack_writes_is_promoted_only_where_that_is_accepted(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, standby = diverge(shop)
-    monkeypatch.setattr(unconfirmed, "names", lambda _: frozenset({standby}))
+    monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
     support.by_hand(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {standby} may lack") as told:
         failover.execute(shop, None, quiet)
@@ -182,7 +182,7 @@ def test_a_standby_that_may_lack_writes_is_promoted_only_where_that_is_accepted(
 
 def test_an_operator_may_accept_the_loss(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
-    monkeypatch.setattr(unconfirmed, "names", lambda _: frozenset({standby}))
+    monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
     support.by_hand(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     with pytest.raises(HaopError, match="no standby promoted"):
         failover.execute(shop, None, quiet)
@@ -205,7 +205,7 @@ def test_without_salvage_rows_are_lost_and_a_standby_that_may_lack_some_is_refus
     config.write_text(kept)
     assert not without.project.spec.guard.salvage
     with monkeypatch.context() as patched:
-        patched.setattr(unconfirmed, "names", lambda _: frozenset({standby}))
+        patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
         with pytest.raises(Refused, match=f"{standby} may lack acknowledged writes"):
             failover.plan(without, None)
         with pytest.raises(Refused):
@@ -244,7 +244,7 @@ def test_damaged_wal_is_missing_wal(
     begin = {"in a page": middle + 4000, "at the head of a page": middle, "at once": received.position + 40}[where]
     damage(shop, old, at.timeline, Lsn(begin))
     if durability == "sync":
-        monkeypatch.setattr(unconfirmed, "names", lambda _: frozenset({standby}))
+        monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
         with pytest.raises(HaopError, match=rf"no standby promoted: {standby} may lack .*: the WAL is damaged at 0/"):
             failover.execute(shop, None, quiet)
         assert shop.engine.observe().primaries == ()
@@ -319,7 +319,7 @@ def test_a_receiver_that_hangs_does_not_hold_it_up(folder: Path) -> None:
         socket.create_server(("127.0.0.1", 0)) as door,
     ):
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
-        verifying.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
+        nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
         port = door.getsockname()[1]
         support.sql(cluster, "db2", f"ALTER SYSTEM SET primary_conninfo = 'host=127.0.0.1 port={port}'")
         support.sql(cluster, "db2", "SELECT pg_reload_conf()")
@@ -383,7 +383,7 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
     """The primary that died has a timeline of which the standby has never heard."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=18)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
-        verifying.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
+        nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
         support.cut_stream(cluster, "db3")
         support.sql(cluster, "db1", "INSERT INTO paid SELECT generate_series(1, 2000)")
         cluster.runtime.kill("db1")
@@ -412,7 +412,7 @@ def test_rows_of_a_primary_whose_data_are_gone_are_told_missing(
     """What the primary before it has is replayed, and is not all there was."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
-        verifying.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
+        nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
         cluster.runtime.kill("db1")
         cluster.runtime.pause("db3")
         assert failover.execute(cluster, "db2", quiet).node == "db2"
@@ -421,7 +421,7 @@ def test_rows_of_a_primary_whose_data_are_gone_are_told_missing(
         support.by_hand(cluster, "db2", 'rm -rf "$PGDATA"/*')
         cluster.runtime.resume("db3")
         with monkeypatch.context() as patched:
-            patched.setattr(unconfirmed, "names", lambda _: frozenset({"db3"}))
+            patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({"db3"}))
             with pytest.raises(HaopError, match=r"db3 may lack acknowledged writes; .*: db2 was the last primary"):
                 failover.execute(cluster, None, quiet)
         done = failover.execute(cluster, "db3", quiet, accept_loss=True)
@@ -434,7 +434,7 @@ def test_a_fenced_primary_is_not_primary_again_where_another_was_since(shop: Clu
     old, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, old, "DROP TABLE IF EXISTS paid")
     support.sql(shop, old, "CREATE TABLE paid (id int, body text)")
-    verifying.await_replay(support.streaming(shop), *_flushed(shop, old))
+    nodes.await_replay(support.streaming(shop), *_flushed(shop, old))
     shop.runtime.kill(old)
     assert failover.execute(shop, None, quiet).node == standby
     support.sql(shop, standby, "INSERT INTO paid VALUES (1)")

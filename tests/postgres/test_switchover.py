@@ -11,7 +11,7 @@ from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
 from haop.engines.base import Switch
-from haop.engines.streaming import switching
+from haop.engines.streaming import switchover as switching
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status, switchover

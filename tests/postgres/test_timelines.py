@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines import verifying
+from haop.engines import nodes
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.operations import failover, rebuild, rejoin, status
@@ -33,9 +33,7 @@ def test_a_standby_that_slept_through_a_failover_is_promoted_above_it(folder: Pa
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=major)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int)")
         status_before = cluster.engine.observe()
-        verifying.await_replay(
-            support.streaming(cluster), status_before.standbys[0].server.wal_end, status_before.standbys
-        )
+        nodes.await_replay(support.streaming(cluster), status_before.standbys[0].server.wal_end, status_before.standbys)
         cluster.runtime.kill("db1")
         cluster.runtime.pause("db3")
         assert failover.execute(cluster, "db2", quiet).node == "db2"

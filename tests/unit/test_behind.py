@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines.streaming import unconfirmed
+from haop.engines.streaming import unconfirmed_standbys
+from haop.engines.streaming.unconfirmed_standbys import Behind
 from haop.errors import HaopError
-from haop.model.behind import Behind
 from haop.model.config.spec import ClusterSpec
 from haop.model.lsn import Lsn
 from haop.project import Project
@@ -34,12 +34,12 @@ def path(project: Project) -> Path:
 
 
 def test_who_was_never_confirmed_is_behind(shop: Project) -> None:
-    assert unconfirmed.names(shop) == ALL
-    unconfirmed.remove(shop, {"db2"})
-    assert unconfirmed.names(shop) == {"db1", "db3"}
-    unconfirmed.settle(shop, "db1")
-    unconfirmed.remove(shop, {"db3"})
-    assert unconfirmed.names(shop) == frozenset()
+    assert unconfirmed_standbys.names(shop) == ALL
+    unconfirmed_standbys.remove(shop, {"db2"})
+    assert unconfirmed_standbys.names(shop) == {"db1", "db3"}
+    unconfirmed_standbys.settle(shop, "db1")
+    unconfirmed_standbys.remove(shop, {"db3"})
+    assert unconfirmed_standbys.names(shop) == frozenset()
     assert path(shop).stat().st_mode & 0o777 == 0o600
 
 
@@ -47,48 +47,50 @@ def test_who_was_never_confirmed_is_behind(shop: Project) -> None:
     '{"confirmed": ["db2"], "behind": {"db3": {"lsn": "x"}}}', '{"confirmed": ["db2"], "behind": []',
     "\x00"])  # fmt: skip
 def test_of_an_unreadable_record_everybody_is_behind(shop: Project, text: str) -> None:
-    unconfirmed.remove(shop, ALL)
+    unconfirmed_standbys.remove(shop, ALL)
     path(shop).write_text(text)
-    assert unconfirmed.names(shop) == ALL
-    unconfirmed.remove(shop, {"db2"})
-    assert unconfirmed.names(shop) == ALL - {"db2"}
+    assert unconfirmed_standbys.names(shop) == ALL
+    unconfirmed_standbys.remove(shop, {"db2"})
+    assert unconfirmed_standbys.names(shop) == ALL - {"db2"}
 
 
 def test_since_when_stays_and_how_far_is_unknown_again_once_it_may_confirm(shop: Project) -> None:
-    unconfirmed.remove(shop, ALL)
-    unconfirmed.add(shop, {"db2"})
-    first = unconfirmed.read(shop)["db2"]
+    unconfirmed_standbys.remove(shop, ALL)
+    unconfirmed_standbys.add(shop, {"db2"})
+    first = unconfirmed_standbys.read(shop)["db2"]
     assert (first.since is not None, first.lsn) == (True, None)
-    unconfirmed.bound(shop, {"db2", "db3"}, 4, Lsn(77))
-    assert unconfirmed.read(shop) == {"db2": Behind(since=first.since, timeline=4, lsn=Lsn(77))}, "db3 is not behind"
-    unconfirmed.add(shop, {"db2"})
-    assert unconfirmed.read(shop) == {"db2": first}
+    unconfirmed_standbys.bound(shop, {"db2", "db3"}, 4, Lsn(77))
+    assert unconfirmed_standbys.read(shop) == {"db2": Behind(since=first.since, timeline=4, lsn=Lsn(77))}, (
+        "db3 is not behind"
+    )
+    unconfirmed_standbys.add(shop, {"db2"})
+    assert unconfirmed_standbys.read(shop) == {"db2": first}
 
 
 def test_before_a_promotion_only_the_new_primary_stays_as_it_was(shop: Project) -> None:
-    unconfirmed.remove(shop, ALL)
-    unconfirmed.promoting(shop, "db2")
-    assert unconfirmed.names(shop) == {"db1", "db3"}
-    unconfirmed.promoting(shop, "db3")
-    assert unconfirmed.names(shop) == ALL, "it was not known to have everything, and is not primary yet"
-    unconfirmed.settle(shop, "db3")
-    assert unconfirmed.names(shop) == {"db1", "db2"}
+    unconfirmed_standbys.remove(shop, ALL)
+    unconfirmed_standbys.promoting(shop, "db2")
+    assert unconfirmed_standbys.names(shop) == {"db1", "db3"}
+    unconfirmed_standbys.promoting(shop, "db3")
+    assert unconfirmed_standbys.names(shop) == ALL, "it was not known to have everything, and is not primary yet"
+    unconfirmed_standbys.settle(shop, "db3")
+    assert unconfirmed_standbys.names(shop) == {"db1", "db2"}
 
 
 def test_without_sync_nothing_is_promised_and_nothing_is_left_for_the_day_it_is(tmp_path: Path) -> None:
     shop, loose = made(tmp_path), made(tmp_path, "async")
-    unconfirmed.remove(shop, ALL)
-    assert unconfirmed.names(loose) == frozenset()
-    unconfirmed.settle(loose, "db1")
-    unconfirmed.promoting(loose, "db1")
+    unconfirmed_standbys.remove(shop, ALL)
+    assert unconfirmed_standbys.names(loose) == frozenset()
+    unconfirmed_standbys.settle(loose, "db1")
+    unconfirmed_standbys.promoting(loose, "db1")
     assert not path(loose).exists()
-    assert unconfirmed.names(shop) == ALL
+    assert unconfirmed_standbys.names(shop) == ALL
 
 
 def test_what_cannot_be_written_is_an_error_and_a_promotion_takes_the_record_away(
     shop: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    unconfirmed.remove(shop, ALL)
+    unconfirmed_standbys.remove(shop, ALL)
 
     def full(_descriptor: int) -> None:
         raise OSError(28, "No space left on device")
@@ -98,8 +100,8 @@ def test_what_cannot_be_written_is_an_error_and_a_promotion_takes_the_record_awa
         with pytest.raises(
             HaopError, match=r"cannot record which standbys may lack acknowledged writes: .*No space left"
         ):
-            unconfirmed.add(shop, {"db2"})
-    assert unconfirmed.names(shop) == frozenset()
+            unconfirmed_standbys.add(shop, {"db2"})
+    assert unconfirmed_standbys.names(shop) == frozenset()
     opened = os.open
 
     def unwritable(name: str | Path, flags: int, *mode: int) -> int:
@@ -109,5 +111,5 @@ def test_what_cannot_be_written_is_an_error_and_a_promotion_takes_the_record_awa
 
     with monkeypatch.context() as broken:
         broken.setattr(os, "open", unwritable)
-        unconfirmed.promoting(shop, "db2")
-    assert unconfirmed.names(shop) == ALL
+        unconfirmed_standbys.promoting(shop, "db2")
+    assert unconfirmed_standbys.names(shop) == ALL

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from haop.engines.streaming.candidate import candidate
-from haop.engines.streaming.planning import plan_up
+from haop.engines.streaming.converge import plan_up
+from haop.engines.streaming.failover import candidate
 from haop.errors import NoPrimary, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from haop.engines.patroni.first_node import Data, Memory, most_advanced, risk, still_given_up
-from haop.engines.patroni.stored import Stored
+from haop.engines.patroni.survey import Data, Memory, Stored, most_advanced, risk, still_given_up
 from haop.errors import Refused
 from haop.model.lsn import Lsn
 

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from haop.engines.choosing import choose
-from haop.engines.patroni.candidates import is_worth_waiting, ready
+from haop.engines.nodes import choose
+from haop.engines.patroni.roles import is_worth_waiting, ready
 from haop.project import Event
 from haop.project.audit import promotions
 from tests.observed import cluster, primary, standby, stopped

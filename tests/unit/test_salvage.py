@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from haop.engines.salvaged import Salvage
+from haop.engines.base import Salvage
 from haop.model.lsn import Lsn
 
 ALL = Salvage(

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from haop.engines.salvaged import Salvage
+from haop.engines.base import Salvage
 from haop.model.lsn import Lsn
 from tests.soak import healing, judging
 from tests.soak.histories import Kind, drawn, named, only, shorter

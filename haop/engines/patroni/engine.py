@@ -3,20 +3,19 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
-from haop.engines import verifying
+from haop.engines import nodes as verifying
 from haop.engines.base import Note, ignored
 from haop.engines.patroni import (
-    converging,
-    differences,
-    moves,
-    rearranging,
-    replacing,
-    restarting,
-    restoring,
-    shared_settings,
+    converge,
+    dynamic_configuration,
+    etcd_members,
+    findings,
+    host_changes,
+    move,
+    restart,
+    restore,
+    roles,
     shutdown,
-    troubles,
-    voting,
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
@@ -38,18 +37,18 @@ class PatroniEngine(PatroniNodes):
 
     def check(self, services: Mapping[str, Service]) -> None:  # noqa: ARG002 - the protocol's signature
         """A copy of another cluster has no primary of its own."""
-        shared_settings.require_unsealed(self)
+        dynamic_configuration.require_unsealed(self)
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
         """Of etcd, and of Patroni."""
-        return (*troubles.findings(self, status), *differences.findings(self, status))
+        return (*findings.findings(self, status), *findings.differences(self, status))
 
     @contextmanager
     def alone(self, command: str) -> Iterator[None]:
         """Hold the lock in etcd. If etcd does not run yet, `converge` takes it later."""
         self.lock = self.shared_lock(command)
         if not (locked := self.lock.acquire()) and command not in {"down", "render"}:
-            troubles.require_room(self)
+            findings.require_room(self)
         if not locked and command not in _WITHOUT_ETCD:
             raise Refused(
                 "no member of etcd answers, or they have no majority", hint="haop status; start them: haop up"
@@ -69,20 +68,20 @@ class PatroniEngine(PatroniNodes):
         try:
             self.request(self.any_member(), "/config", {"pause": on or None}, method="PATCH")
         except ConnectionFailed:
-            shared_settings.change(self, {"pause": on})
+            dynamic_configuration.change(self, {"pause": on})
         record(self.project, "guard pause" if on else "guard resume", "Patroni, for every operator")
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         """Start etcd, then the node with the most advanced data, then the others."""
-        return converging.Converging(self, services, progress, accept_loss=accept_loss).run()
+        return converge.Converging(self, services, progress, accept_loss=accept_loss).run()
 
-    def rearrangement(self) -> rearranging.Rearrangement:
+    def rearrangement(self) -> host_changes.Rearrangement:
         """See `Distributed`."""
-        return rearranging.Rearrangement(self)
+        return host_changes.Rearrangement(self)
 
     def record_hosts(self, *, forget_silent: bool) -> None:
         """See `Distributed`."""
-        rearranging.record(self, forget_silent=forget_silent)
+        host_changes.record(self, forget_silent=forget_silent)
 
     def stop(self, node: str) -> None:
         """Patroni ends its server cleanly. No other node is promoted until the next `haop up`."""
@@ -90,7 +89,7 @@ class PatroniEngine(PatroniNodes):
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Settings that take effect when a server starts."""
-        return restarting.pending(self, outdated)
+        return restart.pending(self, outdated)
 
     def restart(
         self,
@@ -102,23 +101,23 @@ class PatroniEngine(PatroniNodes):
         note: Note = ignored,
     ) -> None:
         """The standbys first; the primary in place, or as a standby after a switchover."""
-        restarting.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
+        restart.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
 
-    def switchover(self, to: str | None) -> moves.Switchover:
+    def switchover(self, to: str | None) -> roles.Switchover:
         """To `to`, or to the standby that has replayed the most WAL."""
-        return moves.Switchover(self, to)
+        return roles.Switchover(self, to)
 
-    def failover(self, to: str | None, *, accept_loss: bool = False) -> moves.Failover:
+    def failover(self, to: str | None, *, accept_loss: bool = False) -> roles.Failover:
         """Only what Patroni does not do by itself: to a standby that may lack writes."""
-        return moves.Failover(self, to, accept_loss=accept_loss)
+        return roles.Failover(self, to, accept_loss=accept_loss)
 
-    def rejoin(self, node: str) -> moves.Rejoin:
+    def rejoin(self, node: str) -> roles.Rejoin:
         """Start it: Patroni rewinds it, if that is necessary."""
-        return moves.Rejoin(self, node)
+        return roles.Rejoin(self, node)
 
-    def rebuild(self, node: str) -> moves.Rebuild:
+    def rebuild(self, node: str) -> roles.Rebuild:
         """Patroni replaces its data by a clone."""
-        return moves.Rebuild(self, node)
+        return roles.Rebuild(self, node)
 
     @property
     def keeper(self) -> None:
@@ -127,8 +126,8 @@ class PatroniEngine(PatroniNodes):
 
     def begin_again(self, node: str, primary: str) -> tuple[str, str]:
         """See `Restorable`. After the loss of everything, etcd starts first."""
-        converging.Converging(self, self.services(), UNSEEN).start_etcd()
-        return restoring.begin_again(self, node, primary)
+        converge.Converging(self, self.services(), UNSEEN).start_etcd()
+        return restore.begin_again(self, node, primary)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
         """Query each standby, or each whose replay is neither paused nor delayed."""
@@ -141,24 +140,24 @@ class PatroniEngine(PatroniNodes):
 
     def follow(self, progress: Progress) -> None:
         """See `Replaceable`."""
-        replacing.follow(self, progress)
+        move.follow(self, progress)
 
     def retire(self, progress: Progress) -> Lsn:
         """See `Replaceable`."""
-        return replacing.retire(self, progress)
+        return move.retire(self, progress)
 
     def seal(self) -> None:
         """See `Replaceable`."""
-        replacing.seal(self)
+        move.seal(self)
 
     def unsealable(self) -> str | None:
         """See `Replaceable`."""
-        return None if voting.has_majority(self) else "etcd has no majority there"
+        return None if etcd_members.has_majority(self) else "etcd has no majority there"
 
     def await_last(self, last: Lsn) -> None:
         """See `Replaceable`."""
-        replacing.await_last(self, last)
+        move.await_last(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         """See `Replaceable`."""
-        replacing.take_over(self, last, progress)
+        move.take_over(self, last, progress)

@@ -7,14 +7,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop.engines.patroni.dynamic import dynamic, standby_of
 from haop.etcd import https
 from haop.model import admission, authentication
 from haop.model.authentication import METRICS, derived_password
 from haop.model.config.endpoint import EVERY_ADDRESS, WAIT_SECONDS
-from haop.model.config.hosts import ETCD_VERSION, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
+from haop.model.config.hosts import ETCD_VERSION, PACES, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
 from haop.model.config.sections import layout
-from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
+from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.postgres import queries
 from haop.project import Secrets, certificates, rendering
@@ -31,6 +30,13 @@ PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
 _BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "rewind.py", "watch.py")
+
+# Patroni writes these itself, the same for every node, from its dynamic configuration.
+_SHARED = {
+    "max_connections": "100", "max_locks_per_transaction": "64", "max_prepared_transactions": "0",
+    "max_replication_slots": "22", "max_wal_senders": "22", "max_worker_processes": "8",
+    "track_commit_timestamp": "off", "wal_keep_size": "256MB", "wal_log_hints": "on",
+}  # fmt: skip
 
 
 def services(
@@ -340,3 +346,36 @@ def _certificate(tls: Path, name: str, address: str, names: Sequence[str] = ()) 
     certificate, key = certificates.issue(tls, name, address, names)
     authority = (tls / "ca.crt").read_text(encoding="utf-8")
     return {"ca.crt": authority, "node.crt": certificate, "node.key": key}
+
+
+def standby_of(source: Endpoint) -> dict[str, Any]:
+    """The part of Patroni's dynamic configuration that makes it replicate another cluster ("Standby cluster")."""
+    return {"standby_cluster": {"host": source.host, "port": source.port, "create_replica_methods": ["basebackup"]}}
+
+
+def dynamic(spec: ClusterSpec) -> dict[str, Any]:
+    """Patroni's dynamic configuration, which lies in etcd and is the same for all nodes."""
+    assert spec.places
+    pace, names = PACES[spec.places.pace], [node.name for node in spec.nodes]
+    archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
+    return {
+        "ttl": pace.ttl,
+        "loop_wait": pace.loop_wait,
+        "retry_timeout": pace.retry_timeout,
+        "maximum_lag_on_failover": 2**20,
+        # A leader that is cut off acknowledges nothing then: without a majority no commit is complete.
+        "synchronous_mode": "quorum" if spec.durability is Durability.SYNC else False,
+        "synchronous_mode_strict": spec.sync_strict,
+        "failsafe_mode": True,  # the primary stays while etcd is away, if every node agrees
+        "check_timeline": True,
+        "primary_start_timeout": 30,
+        "primary_stop_timeout": 30,
+        # "slots" names all that are needed; Patroni would keep that of a removed node, and its WAL, for half an hour.
+        "member_slots_ttl": 0,
+        "slots": {name: {"type": "physical"} for name in (*map(slot_of, (*names, *spec.places.followers)), *archives)},
+        "postgresql": {
+            "use_pg_rewind": True,
+            "use_slots": True,
+            "parameters": {name: spec.parameters.get(name, value) for name, value in _SHARED.items()},
+        },
+    }

@@ -1,15 +1,20 @@
-"""Reads what each node holds, from its files: its server need not run."""
+"""A cluster without Patroni running: reads the nodes' data and the keys in etcd, and chooses the first primary."""
 
+import json
 import re
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
+from typing import Any
+from urllib.parse import urlsplit
 
 from haop.docker.helpers import run_apart
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.first_node import Data
-from haop.errors import HaopError, HostSilent
+from haop.errors import HaopError, HostSilent, Refused
+from haop.etcd import client
 from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.postgres import control
@@ -30,6 +35,105 @@ for segment in $(ls -r | grep -E '^[0-9A-F]{24}$'); do
 done
 """
 _RECORD = re.compile(r"(\d+) rmgr: .*? lsn: (\w+/\w+), prev .*? desc: (\w*)")
+
+_MEMBERS = "members/"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Data:
+    """What the data directory of a node holds."""
+
+    system: str  # the system identifier
+    timeline: int
+    last_record: Lsn
+    primary: bool = False  # its server ran as a primary
+    complete: bool = False  # its last record is the checkpoint with which a primary shut down
+
+    @property
+    def position(self) -> tuple[int, Lsn]:
+        """Greater for more advanced data."""
+        return self.timeline, self.last_record
+
+    def __str__(self) -> str:
+        return f"timeline {self.timeline}, {self.last_record}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Memory:
+    """What etcd remembers of the last primary."""
+
+    leader: str | None = None  # None: an asynchronous cluster that never had a promotion
+    timeline: int = 1
+    synchronous: frozenset[str] = frozenset()  # standbys
+    quorum: int = 0  # so many of them may lack an acknowledged write
+
+
+def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
+    """The node with the latest WAL; of equal ones, the last primary.
+
+    Raises:
+        Refused: they have different databases.
+    """
+    if len({data.system for data in found.values()}) > 1:
+        each = ", ".join(f"{name} has {data.system} ({data})" for name, data in found.items())
+        raise Refused(
+            f"the nodes have different databases, by their system identifiers: {each}",
+            hint="haop down; on its host, delete the volume of each node with the wrong one; then haop up",
+        )
+    leader = memory.leader if memory else None
+    return max(found, key=lambda name: (found[name].position, found[name].primary, name == leader))
+
+
+def risk(
+    found: Mapping[str, Data],
+    memory: Memory | None,
+    *,
+    silent: Collection[str],
+    blank: Collection[str],
+    removed: Collection[str],
+) -> str | None:
+    """Why the most advanced of these nodes may lack acknowledged writes; None if nothing says so.
+
+    Args:
+        found: the data of the nodes that can start.
+        memory: None if etcd has lost it.
+        silent: nodes whose hosts do not answer.
+        blank: nodes that have no data.
+        removed: nodes that have data, but are not in haop.toml.
+    """
+    best = found[most_advanced(found, memory)]
+    is_current = memory is not None and best.timeline >= memory.timeline
+    if memory and is_current:
+        current = {name for name, data in found.items() if data.timeline >= memory.timeline}  # no former copy of a node
+        has_primary = memory.leader in current if memory.leader else best.primary
+        if has_primary or len(memory.synchronous & current) > memory.quorum:
+            return None
+    if silent:
+        who = (
+            f"the last primary {memory.leader}"
+            if memory and memory.leader in silent
+            else " and of ".join(sorted(silent))
+        )
+        return f"the host of {who} does not answer: it may have later data"
+    if memory and is_current and (best.complete or not (blank or removed)):
+        return None
+    if removed:
+        return f"{' and '.join(sorted(removed))} may have later data, but haop.toml does not have that node there"
+    if not memory:
+        return None
+    last = f"the last primary {memory.leader}" if memory.leader else "the last primary"
+    return f"the data of {last} are on none of the nodes: its last writes may be missing"
+
+
+def still_given_up(given_up: Collection[str], found: Mapping[str, Data], memory: Memory | None) -> set[str]:
+    """Of the nodes whose data an operator has given up, those that have not rejoined since."""
+
+    def has_rejoined(name: str) -> bool:
+        data = found.get(name)
+        follows = memory and data and not data.primary and data.timeline == memory.timeline
+        return bool(follows or (memory and name == memory.leader))
+
+    return {name for name in given_up if not has_rejoined(name)}
 
 
 @dataclass(slots=True)
@@ -95,3 +199,59 @@ def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
         capabilities=(),
     )
     return b"".join(pieces).decode(errors="replace")
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """The keys of one cluster."""
+
+    keys: Mapping[str, str]
+
+    @property
+    def leader(self) -> str | None:
+        """The node that holds the leader key."""
+        return self.keys.get("leader")
+
+    @property
+    def system(self) -> str | None:
+        """The system identifier of the database; empty while a node creates it."""
+        return self.keys.get("initialize")
+
+    @property
+    def members(self) -> Mapping[str, Mapping[str, Any]]:
+        """What each running Patroni says about itself."""
+        return {key.removeprefix(_MEMBERS): self.document(key) for key in self.keys if key.startswith(_MEMBERS)}
+
+    @property
+    def memory(self) -> Memory | None:
+        """The last primary and its synchronous standbys; None if no leader has run since etcd began."""
+        if "status" not in self.keys:
+            return None
+        # An entry of the history has the timeline that ended and, as its fifth field, the node that was promoted.
+        last, sync = (self.document("history") or [[0]])[-1], self.document("sync") or {}
+        return Memory(
+            leader=sync.get("leader") or next(iter(last[4:]), None),
+            timeline=last[0] + 1,
+            synchronous=frozenset(filter(None, (sync.get("sync_standby") or "").split(","))),
+            quorum=sync.get("quorum") or 0,
+        )
+
+    def misplaced(self, spec: ClusterSpec) -> Mapping[str, str]:
+        """The members that `haop.toml` does not have, or has elsewhere, each with its address and port."""
+        assert spec.places
+        wanted = {node.name: f"{spec.places.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
+        found = {name: urlsplit(member.get("conn_url", "")).netloc for name, member in self.members.items()}
+        return {name: address for name, address in found.items() if address and address != wanted.get(name)}
+
+    def document(self, key: str) -> Any:
+        """The JSON with that key; None if there is none."""
+        return json.loads(self.keys.get(key) or "null")
+
+
+def read(nodes: PatroniNodes) -> Stored:
+    """All keys at one revision.
+
+    Raises:
+        ConnectionFailed: etcd has no majority.
+    """
+    return Stored(client.below(nodes.voters(), nodes.project.tls, nodes.key()))

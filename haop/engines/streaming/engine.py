@@ -3,23 +3,13 @@
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
-from haop.engines import verifying
+from haop.engines import nodes as verifying
 from haop.engines.base import Note, Rejoining, ignored
-from haop.engines.streaming import (
-    converging,
-    discarded_wal,
-    following,
-    rebuilding,
-    rejoining,
-    replacing,
-    restarting,
-    stopping,
-    sync_standbys,
-)
+from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, shutdown, sync_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
-from haop.engines.streaming.keeping import StreamingKeeper
+from haop.engines.streaming.guard_actions import StreamingKeeper
 from haop.engines.streaming.members import Members
-from haop.engines.streaming.switching import Switchover
+from haop.engines.streaming.switchover import Switchover
 from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
@@ -53,16 +43,16 @@ class StreamingEngine(Members):
 
     def converge(self, services: Mapping[str, Service], progress: Progress) -> str:
         """Start, clone, rejoin, set up, verify."""
-        return str(converging.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
+        return str(converge.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
 
     def stop(self, node: str) -> None:
         """Shut down cleanly. A failing `archive_command` does not block it."""
-        stopping.stop(self, node)
+        shutdown.stop(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Settings that take effect when a server starts. A server lists them only after it has reloaded its files."""
-        restarting.reload(self, self.observe())
-        return restarting.pending(self, outdated)
+        restart.reload(self, self.observe())
+        return restart.pending(self, outdated)
 
     def restart(
         self,
@@ -76,12 +66,12 @@ class StreamingEngine(Members):
         """In an order in which no standby ever has a lower setting than its primary."""
         waiting = self.pending(outdated)
         if rolling:
-            restarting.rolling(self, progress, waiting, nodes, note)
+            restart.rolling(self, progress, waiting, nodes, note)
         elif nodes is None:
-            restarting.all_in_place(self, progress, note)
+            restart.all_in_place(self, progress, note)
         else:
             for node in sorted(nodes):
-                restarting.in_place(self, node, progress, note)
+                restart.in_place(self, node, progress, note)
 
     def switchover(self, to: str | None) -> Switchover:
         """To `to`, or to the standby that has replayed the most WAL."""
@@ -130,11 +120,11 @@ class StreamingEngine(Members):
 
     def follow(self, progress: Progress) -> None:
         """See `Replaceable`."""
-        replacing.follow(self, progress)
+        move.follow(self, progress)
 
     def retire(self, progress: Progress) -> Lsn:
         """See `Replaceable`."""
-        return replacing.retire(self, progress)
+        return move.retire(self, progress)
 
     def seal(self) -> None:
         """Its nodes are fenced already."""
@@ -145,11 +135,11 @@ class StreamingEngine(Members):
 
     def await_last(self, last: Lsn) -> None:
         """See `Replaceable`."""
-        replacing.await_last(self, last)
+        move.await_last(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         """See `Replaceable`."""
-        replacing.take_over(self, last, progress)
+        move.take_over(self, last, progress)
 
 
 class Rejoin:
@@ -162,12 +152,12 @@ class Rejoin:
     @property
     def plan(self) -> Rejoining:
         """Whether the node can follow, or is rewound."""
-        return rejoining.plan(self._members, self._members.observe(), self._node)
+        return rejoin.plan_rejoin(self._members, self._members.observe(), self._node)
 
     def run(self, progress: Progress, note: Note) -> str:  # noqa: ARG002 - its notes say more than a step would
         """Rejoin. Returns what the node script decided."""
         begun = SYSTEM_CLOCK.now()
-        rejoining.rejoin(self._members, self._node, note)
+        rejoin.rejoin(self._members, self._node, note)
         sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)
 
@@ -182,13 +172,13 @@ class Rebuild:
     @property
     def plan(self) -> str:
         """What will be cloned, and what discarded."""
-        return rebuilding.plan(self._members, self._members.observe(), self._node)
+        return rejoin.plan_rebuild(self._members, self._members.observe(), self._node)
 
     def run(self, progress: Progress, note: Note) -> str:
         """Rebuild. Returns what the node script decided."""
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.
         with guard_hold.hold(self._members.project, "rebuild"), progress.step(title) as say:
-            rebuilding.Rebuild(self._members, self._node).run(note, say)
+            rejoin.Rebuild(self._members, self._node).run(note, say)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

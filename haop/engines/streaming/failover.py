@@ -5,22 +5,24 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
-from haop.engines.base import Note, Promotion, ignored
-from haop.engines.salvaged import ARCHIVED, Salvage
-from haop.engines.streaming import fences, reinstating, unconfirmed
-from haop.engines.streaming.archived import ArchivedWal
-from haop.engines.streaming.candidate import candidate, ready_sooner
+from haop.engines.base import ARCHIVED, Note, Promotion, Salvage, ignored
+from haop.engines.streaming import promotions, recovery, unconfirmed_standbys
+from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.server import Role
 from haop.model.service import State
-from haop.model.status import ClusterStatus, Reachable, Unreachable
+from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, remedy, share_timeline_number
 from haop.model.sync_standby_names import ARCHIVE
+from haop.model.text import size
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project.audit import record
 from haop.system.progress import Progress
+
+# Replaying this much takes longer than salvaging a quarter of it.
+MUCH_BYTES = 256 * 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,7 +38,7 @@ class PromotionPolicy:
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
         """From `haop.toml` and the records."""
-        behind = unconfirmed.names(members.project)
+        behind = unconfirmed_standbys.names(members.project)
         return cls(
             salvage=members.spec.guard.salvage,
             unconfirmed=behind - {ARCHIVE},
@@ -111,13 +113,13 @@ class Failover:
         members, status = self._members, self._members.observe(self._silent)
         planned = plan(members, status, self._to, self._policy)
         if planned.reinstated:
-            reinstating.reinstate(members, planned.node)
+            recovery.reinstate(members, planned.node)
             return planned
         with ThreadPoolExecutor(max_workers=len(status.nodes), thread_name_prefix="fence") as pool:
             fencing = {name: pool.submit(self._members.data.fence, name) for name in planned.fence}
             with self._members.connected(planned.node) as standby:
                 for name, fence in fencing.items():
-                    fences.await_certainty(members.data, name, fence, self._note)
+                    promotions.await_certainty(members.data, name, fence, self._note)
                 # A primary that only haop could not reach went on until the fence: query again which standby is ahead.
                 status = members.observe(self._silent) if len(status.standbys) > 1 else status
                 best, ready = self._most_advanced(status) if len(status.standbys) > 1 else (planned.node, None)
@@ -285,3 +287,82 @@ def _unreachable_standbys(members: Members, status: ClusterStatus, to: str | Non
     if to or not members.sync:
         return []
     return [name for name in _unfenced(status) if members.role_of_data(name) is Role.STANDBY]
+
+
+def candidate(status: ClusterStatus, to: str | None) -> str:
+    """The most advanced standby: the one with the highest timeline, then with the most received WAL.
+
+    Of several with the same WAL, the one with the least left to replay: it is ready first. haop gives each promotion a
+    higher timeline number. If two timelines have the same number, after promotions by hand, the operator must choose.
+
+    Args:
+        status: as observed.
+        to: the operator's choice; no other standby may have more WAL.
+
+    Raises:
+        Refused: a primary answers, or is running but refuses haop; or another standby has WAL that `to` lacks; or it is
+            unknown which standby is the most advanced.
+        NoPrimary: no standby answers.
+    """
+    if status.primaries:
+        name = status.primaries[0].name
+        raise Refused(
+            f"{name} is primary and answers; a failover only replaces a failed primary",
+            hint="planned change: haop switchover; rehearsal of a failure: haop drill failover",
+        )
+    if refusing := status.refusing_primary:
+        raise Refused(f"{refusal(refusing)}; a failover only replaces a failed primary", hint=remedy(refusing))
+    standbys = status.standbys
+    if not standbys:
+        raise NoPrimary("no standby answers: there is nothing to promote", hint="see why: haop status")
+    best = max(standbys, key=lambda node: (*_advance(node), node.server.lsn))
+    if to is None:
+        _require_one_history(best, standbys)
+        return best.name
+    wanted = next((node for node in standbys if node.name == to), None)
+    if wanted is None:
+        raise Refused(f"{to} is not a standby that answers", hint="see why: haop status")
+    best = max((node for node in standbys if not share_timeline_number(node, wanted)), key=_advance)
+    if _advance(wanted) < _advance(best):
+        raise Refused(_loss(best, wanted), hint=f"haop failover --to {best.name}")
+    return to
+
+
+def _require_one_history(best: Reachable, standbys: tuple[Reachable, ...]) -> None:
+    if rival := next((node for node in standbys if share_timeline_number(node, best)), None):
+        raise Refused(
+            f"{best.name} and {rival.name} are on different timelines with the same number {best.server.timeline}: "
+            "haop cannot tell which of them has the last acknowledged writes",
+            hint=f"choose: haop failover --to {best.name}, or --to {rival.name}; WAL that only the other has is kept "
+            "when it rejoins",
+        )
+
+
+def _loss(best: Reachable, wanted: Reachable) -> str:
+    """What a promotion of `wanted` would lose."""
+    if best.server.timeline > wanted.server.timeline:
+        timelines = f"{best.name} is on timeline {best.server.timeline}, {wanted.name} on {wanted.server.timeline}"
+        return f"{timelines}: later writes would be lost"
+    return f"{best.name} has {size(best.server.wal_end - wanted.server.wal_end)} of WAL that {wanted.name} lacks"
+
+
+def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
+    """A standby that would be ready much sooner than the most advanced one, and lacks little of its WAL; None: no.
+
+    The most advanced standby may have much left to replay, because its replay was paused or delayed.
+    """
+    best = status.node(most_advanced)
+    assert isinstance(best, Reachable)
+    close = [node for node in status.standbys if _lacks_little(node, best)]
+    ready = max(close, key=lambda node: node.server.lsn)
+    return ready.name if ready.server.lsn - best.server.lsn > MUCH_BYTES else None
+
+
+def _lacks_little(node: Reachable, best: Reachable) -> bool:
+    missing_bytes = best.server.wal_end - node.server.wal_end
+    is_same_timeline = node.server.timeline == best.server.timeline and not share_timeline_number(node, best)
+    return is_same_timeline and missing_bytes <= MUCH_BYTES // 4
+
+
+def _advance(node: Reachable) -> tuple[int, int]:
+    return node.server.timeline, node.server.wal_end.position

@@ -1,15 +1,23 @@
 """Make nodes follow the primary, and wait until they stream from it."""
 
-from haop.engines.streaming import node_log, upstream
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from haop.engines.streaming import members as node_log
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NoPrimary
+from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.model.service import State
-from haop.model.status import ClusterStatus, NoAnswer, Reachable, Unreachable
+from haop.model.service import Endpoint, State
+from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, history_includes
+from haop.postgres import control, observe
+from haop.postgres.primary_conninfo import upstream_in
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
 _GONE_SECONDS = 8.0  # a busy server may not answer for some seconds
+
+_SETTINGS, _WAL = PurePosixPath("postgresql.auto.conf"), PurePosixPath("pg_wal")
 
 
 def restart_as_standby(members: Members, status: ClusterStatus, node: str) -> None:
@@ -18,7 +26,7 @@ def restart_as_standby(members: Members, status: ClusterStatus, node: str) -> No
     A running server is stopped first if it must be rewound, or is stuck in recovery without the WAL that it needs.
     """
     service, rewind = status.node(node).service, members.needs_rewind(status, node)
-    stuck = upstream.is_stuck(members, status, node)
+    stuck = is_stuck(members, status, node)
     if rewind and (service.state is not State.STOPPED or service.intruder):
         members.take_down(status, node)
     elif stuck or service.state is State.PAUSED:
@@ -32,11 +40,11 @@ def follow_primary(members: Members, status: ClusterStatus, name: str) -> None:
     """Repoint a standby that follows another node than the primary; restart one that is stuck in recovery."""
     node, primary = status.node(name), status.primary
     if not isinstance(node, Reachable):
-        if upstream.is_stuck(members, status, name):
+        if is_stuck(members, status, name):
             restart_as_standby(members, status, name)
-    elif primary and node is not primary and upstream.should_follow(node) and not status.diverged(node):
+    elif primary and node is not primary and should_follow(node) and not status.diverged(node):
         address = node.server.upstream
-        if address and upstream.name_at(members, address) != primary.name:
+        if address and name_at(members, address) != primary.name:
             members.repoint(name, primary.name)
 
 
@@ -109,3 +117,69 @@ def _exit_message(members: Members, name: str) -> str:
 def wal_removed(name: str) -> str:
     """Why a standby whose slot is lost cannot follow."""
     return f"the primary no longer has the WAL that {name} needs"
+
+
+def from_files(members: Members, name: str) -> str | None:
+    """The upstream of a running standby that refuses connections; None if unknown, or about to change.
+
+    Such a standby may wait for the WAL that makes it consistent, and its upstream may not have that WAL.
+    """
+    if members.data.rejoining(name) or members.role_on_disk(name) is not Role.STANDBY:
+        return None
+    address = upstream_in((members.data.read(name, _SETTINGS) or b"").decode(errors="replace"))
+    return name_at(members, address) if address else None
+
+
+def needs_lost_wal(members: Members, name: str, primary: str) -> bool:
+    """Whether a standby refuses connections for ever, because the primary that it follows has lost WAL that it needs.
+
+    The standby's control file has the position up to which it must replay. A primary that was promoted, or recovered,
+    before that position cannot send that WAL, and the standby requests it again and again.
+    """
+    with suppress(HaopError, OSError):  # the next call tries again
+        control_file = _control_file(members, name)
+        # Query the primary after reading the file: until then it may have written the WAL that it sends.
+        others = frozenset(node.name for node in members.spec.nodes if node.name != primary)
+        return members.observe(others).lacks(control_file.needed, control_file.needed_timeline)
+    return False
+
+
+def seems_to_need_lost_wal(members: Members, name: str, primary: str, timeline: int, flushed: Lsn) -> bool:
+    """Like `needs_lost_wal`, but from files alone, because a query may block.
+
+    Only certain if it stays true for a while: the primary may not have flushed that WAL yet.
+    """
+    with suppress(HaopError, OSError):
+        control_file, path = _control_file(members, name), _WAL / f"{timeline:08X}.history"
+        is_earlier = control_file.needed_timeline < timeline
+        history = (members.data.read(primary, path) or b"").decode(errors="replace") if is_earlier else ""
+        return not history_includes(
+            control_file.needed, control_file.needed_timeline, timeline, flushed, observe.forks(history)
+        )
+    return False
+
+
+def _control_file(members: Members, name: str) -> control.Control:
+    return control.parse(members.data.read(name, control.PATH) or b"")
+
+
+def is_stuck(members: Members, status: ClusterStatus, name: str) -> bool:
+    """Whether a running standby refuses connections because its upstream does not have the WAL that it needs."""
+    node = status.node(name)
+    if not status.primary or isinstance(node, Reachable) or not should_follow(node):
+        return False
+    followed = from_files(members, name)
+    if followed == status.primary.name:
+        return needs_lost_wal(members, name, followed)
+    return followed is not None
+
+
+def should_follow(node: NodeStatus) -> bool:
+    """Whether it is running, and not fenced."""
+    return node.service.state is State.RUNNING and not node.service.fenced
+
+
+def name_at(members: Members, address: Endpoint) -> str:
+    """The node with that address among the nodes; the address itself if it is of none of them."""
+    addresses = members.places().items()
+    return next((name for name, each in addresses if each == address), f"{address.host}:{address.port}")

@@ -1,19 +1,22 @@
 """The nodes of a streaming cluster, and the steps that all changes of roles have in common."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
-from pathlib import PurePosixPath
+from itertools import islice, takewhile
+from pathlib import Path, PurePosixPath
 
 from haop.engines.base import Note
 from haop.engines.nodes import Nodes
-from haop.engines.streaming import fences, node_log, unconfirmed
-from haop.engines.streaming.archived import ArchivedWal
+from haop.engines.streaming import promotions, unconfirmed_standbys
+from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.promotions import Promotions
-from haop.engines.streaming.services import service
 from haop.errors import HaopError, Refused
+from haop.model import authentication
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.server import Role
-from haop.model.service import Service, State
+from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
 from haop.model.status import (
     ClusterStatus,
     Reachable,
@@ -35,6 +38,15 @@ _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_V
 _PROMOTION_SECONDS = 60.0
 # A promotion is done by then, unless a session blocks it; looking for one takes the processor from the server.
 _USUAL_SECONDS = 0.15
+
+# To change the volume's owner, and to switch to the user postgres.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
+_PORT = 5432
+
+_STARTING = "57P03"  # cannot_connect_now
+_SCRIPT = "haop: "  # prefix of the node script's messages
+_ERRORS = {"fatal", "panic", "error"}
+_MAX_LINES = 10_000
 
 
 class Members(Nodes):
@@ -131,10 +143,12 @@ class Members(Nodes):
             HaopError: it is not primary; or the record of unconfirmed standbys cannot be written, and nothing was
                 changed.
         """
-        fences.require(self.data, self.spec, name)
+        promotions.require(self.data, self.spec, name)
         highest = self.promotions.highest_timeline(status)
-        archived = self.spec.zero_loss and ARCHIVE not in unconfirmed.names(self.project)  # the promise holds until now
-        unconfirmed.promoting(self.project, name, archived=archived)
+        archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(
+            self.project
+        )  # the promise holds until now
+        unconfirmed_standbys.promoting(self.project, name, archived=archived)
         self.promotions.begin(name, highest + 1)
         note("promoting", name)
         if self.spec.synchronous:
@@ -149,7 +163,7 @@ class Members(Nodes):
         note("promoted", name)
         self.promotions.settle(name)
         with suppress(HaopError):  # until it has confirmed something of this primary
-            unconfirmed.add(self.project, [ARCHIVE] if archived else [])
+            unconfirmed_standbys.add(self.project, [ARCHIVE] if archived else [])
         try:
             with self.connected(name) as another:
                 replication.fill_histories(another)
@@ -212,11 +226,11 @@ class Members(Nodes):
 
     def last_decision(self, name: str, since: datetime | None = None) -> str:
         """See `node_log.last_decision`."""
-        return node_log.last_decision(self.runtime, name, since)
+        return last_decision(self.runtime, name, since)
 
     def exit_reason(self, name: str) -> str:
         """See `node_log.exit_reason`."""
-        return node_log.exit_reason(self.runtime, name)
+        return exit_reason(self.runtime, name)
 
     def primary_for(self, status: ClusterStatus, node: str) -> str:
         """The primary for `node` to follow. Of two primaries, the one that is ahead; if neither is, the other one."""
@@ -252,3 +266,115 @@ class Members(Nodes):
         """Drop the slots that a former primary has for the other nodes: they would retain WAL for ever."""
         with self.connected(name) as connection:
             replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
+
+
+def service(
+    spec: ClusterSpec,
+    node: NodeSpec,
+    own: Secrets,
+    places: Mapping[str, Endpoint],
+    tls: Path | None,
+    *,
+    unattended: bool,
+) -> Service:
+    """The service of a node, with its passwords for the other nodes, its certificate, and the superuser's password.
+
+    Args:
+        spec: of the cluster.
+        node: from `haop.toml`.
+        own: the passwords of `.env`.
+        places: the address of each node for the other nodes.
+        tls: the folder of the cluster's certificate authority; None if the servers have no TLS.
+        unattended: whether a new cluster may start without haop; then the node script creates the roles.
+    """
+    return Service(
+        name=node.name,
+        kind=Kind.NODE,
+        image=node_image(spec),
+        script="node.sh",
+        environment={
+            "HAOP_NODE": node.name,
+            "HAOP_REPLICATION_USER": own.replication_user,
+            "HAOP_REWIND_USER": own.rewind_user,
+            "HAOP_MONITOR_USER": own.monitor_user,
+        },
+        secrets=_secrets(spec, node, own, places, tls, unattended=unattended),
+        port=node.port,
+        listens_on=_PORT,
+        volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
+        folders={f"../{scripts}": "/docker-entrypoint-initdb.d"} if (scripts := spec.compose.init_scripts) else {},
+        capabilities=_CAPABILITIES,
+        health=HealthCheck(script="health.sh", start_period="1h"),  # a large database takes long to clone
+        stop_signal="SIGINT",  # fast shutdown: ends the sessions and writes a checkpoint
+        stop_grace="2m",  # a large checkpoint takes long; a server that is killed needs crash recovery
+    )
+
+
+def _secrets(
+    spec: ClusterSpec,
+    node: NodeSpec,
+    own: Secrets,
+    places: Mapping[str, Endpoint],
+    tls: Path | None,
+    *,
+    unattended: bool,
+) -> Mapping[PurePosixPath, str]:
+    accounts = {
+        own.monitor_user: own.monitor_password,
+        own.replication_user: own.replication_password,
+        own.rewind_user: own.rewind_password,
+    }
+    lines = [
+        authentication.line(place, user, password) for place in places.values() for user, password in accounts.items()
+    ]
+    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": own.postgres_password + "\n"}
+    if unattended:
+        secrets["owner_password"] = own.database_password + "\n"
+    if tls:
+        from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
+
+        # The endpoint adds the name of the network to that of a node.
+        names = (*spec.endpoint.names, f"{node.name}.{spec.name}") if spec.endpoint else ()
+        certificate, key = certificates.issue(tls, node.name, names=names)
+        authority = (tls / "ca.crt").read_text(encoding="utf-8")
+        secrets |= {"ca.crt": authority, "server.crt": certificate, "server.key": key}
+    return {PurePosixPath(path): text for path, text in secrets.items()}
+
+
+def last_decision(runtime: Runtime, name: str, since: datetime | None = None) -> str:
+    """What the node script decided when it last started a node, if that was after `since`."""
+    lines = takewhile(lambda line: since is None or line.at >= since, runtime.logs([name], newest_first=True))
+    decisions = (line.message for line in lines if line.is_decision)
+    return next(decisions, f"{_SCRIPT}follows the primary; no restart was needed").removeprefix(_SCRIPT)
+
+
+def exit_reason(runtime: Runtime, name: str) -> str:
+    """Why a node ended: out of memory, as the runtime knows, or the last error in its log since it started."""
+    if runtime.state(name).problem is Problem.OUT_OF_MEMORY:
+        return Problem.OUT_OF_MEMORY
+    lines = [*_since_start(runtime, name)]
+    # Errors sent to clients are not the reason, except a panic; nor are refused connections during start and shutdown.
+    lines = [
+        line for line in lines if line.code != _STARTING and (line.client is None or line.level == "panic")
+    ] or lines
+    errors = [line for line in lines if line.level in _ERRORS] or lines
+    if not errors:
+        return "its log is empty"
+    first, *more = errors[0].message.replace(_SCRIPT, "", 1).removeprefix("refuse: ").splitlines() or [""]
+    tool_errors = [line for line in more if "error: " in line]  # of programs that do not log as PostgreSQL does
+    details = [line for line in more if line.startswith("DETAIL: ")]
+    return tool_errors[-1] if tool_errors and errors is lines else " / ".join([first, *details])
+
+
+def _since_start(runtime: Runtime, name: str) -> Iterator[LogLine]:
+    """The log since the node script last decided how to start the node, newest first, at most `_MAX_LINES`."""
+    for line in islice(runtime.logs([name], newest_first=True), _MAX_LINES):
+        yield line
+        if line.level == "log" and line.is_decision:
+            return
+
+
+def exit_message(runtime: Runtime, name: str, primaries: Iterable[str]) -> str:
+    """Why a node ended, and why each of these primaries ended too."""
+    others = (f"; the primary {other} ended too: {exit_reason(runtime, other)}" for other in primaries)
+    return f"{name} ended: {exit_reason(runtime, name)}{''.join(others)}"

@@ -8,7 +8,7 @@ from collections.abc import Generator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from haop.engines.salvaged import Salvage
+from haop.engines.base import Salvage
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.postgres import control, observe, replication

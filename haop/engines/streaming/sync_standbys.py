@@ -22,7 +22,7 @@ from types import MappingProxyType
 from typing import Protocol
 
 from haop.engines.base import QUIET_SECONDS
-from haop.engines.streaming import unconfirmed
+from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded
 from haop.model.config.spec import Durability
@@ -105,7 +105,7 @@ class SyncStandbys:
         server = primary.server
         if (identity := (primary.name, server.timeline, server.started_at)) != self._primary:
             self._reset(identity)
-        unconfirmed.settle(self._project, primary.name)
+        unconfirmed_standbys.settle(self._project, primary.name)
         others = self._others(primary.name)
         for name in others:
             seconds = unconfirmed_seconds.get(name, 0.0)
@@ -142,7 +142,7 @@ class SyncStandbys:
         primary = status.primary.name if status.primary else None
         streaming = {name for name in self._others(primary) if name in expected or _streams(status, name)}
         wanted = possible(self._names | streaming, lambda name: (name not in streaming, name not in self._names))
-        return wanted & streaming <= self._names - unconfirmed.names(self._project)
+        return wanted & streaming <= self._names - unconfirmed_standbys.names(self._project)
 
     def _others(self, primary: str | None) -> list[str]:
         """For whom commits may wait."""
@@ -174,10 +174,10 @@ class SyncStandbys:
     def _record_removed(self, synchronous: set[str], primary: Reachable) -> tuple[str, ...]:
         """Record those for whom commits no longer wait: by hand, or because `haop.toml` was changed."""
         known = {ARCHIVE, *(node.name for node in self._project.spec.nodes)} - {primary.name}
-        unrecorded = sorted((unconfirmed.confirmed(self._project) & known) - synchronous)
+        unrecorded = sorted((unconfirmed_standbys.confirmed(self._project) & known) - synchronous)
         if not unrecorded:
             return ()
-        unconfirmed.add(self._project, unrecorded)
+        unconfirmed_standbys.add(self._project, unrecorded)
         names = " and ".join(map(_called, unrecorded))
         return (f"{primary.name} does not wait for {names}, which may lack writes from now on",)
 
@@ -185,7 +185,7 @@ class SyncStandbys:
         """Write the record first, then change the setting."""
         wanted = self._names
         changed = current ^ wanted
-        unconfirmed.add(self._project, changed)
+        unconfirmed_standbys.add(self._project, changed)
         with self._reach(primary.endpoint) as link:
             link.set_synchronous(wanted)
         for name in changed:
@@ -199,7 +199,7 @@ class SyncStandbys:
             yield f"{_called(name)} {state}; {primary.name} waits for it"
 
     def _record_confirmed(self, primary: Reachable, current: set[str]) -> Iterator[str]:
-        record = unconfirmed.read(self._project)
+        record = unconfirmed_standbys.read(self._project)
         waiting = {*record} & current
         unbounded = {name for name, each in record.items() if each.lsn is None} - current - {primary.name}
         if not waiting and not unbounded:
@@ -208,11 +208,11 @@ class SyncStandbys:
             state = link.sync_state()
         complete = [name for name in sorted(waiting) if self._has_all_writes(name, state)]
         if complete:
-            unconfirmed.remove(self._project, complete)
+            unconfirmed_standbys.remove(self._project, complete)
             yield f"synchronous, with all acknowledged writes: {', '.join(map(_called, complete))}"
         still_synchronous = {s.application_name for s in state.senders if s.sync_state != "async"}
         if removed := unbounded - still_synchronous:
-            unconfirmed.bound(self._project, removed, primary.server.timeline, state.lsn)
+            unconfirmed_standbys.bound(self._project, removed, primary.server.timeline, state.lsn)
 
     def _has_all_writes(self, name: str, state: SyncState) -> bool:
         """Whether a synchronous standby has every acknowledged write.
@@ -241,7 +241,7 @@ def restore(members: Members) -> None:
     unconfirmed.
     """
     if not members.spec.synchronous:
-        unconfirmed.forget(members.project)
+        unconfirmed_standbys.forget(members.project)
         if (primary := members.observe().primary) and primary.server.synchronous_standby_names:
             with connected(primary.endpoint, members.accounts.admin) as connection:
                 replication.set_synchronous(connection, ())

@@ -1,17 +1,16 @@
-"""Gives etcd a majority: with the members that have data, with one of them alone, or from nothing."""
+"""Restores the quorum of etcd: with the members that have data, with the survivors alone, or from nothing."""
 
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 
-from haop.engines.patroni import electing, voting
+from haop.engines.patroni import election, etcd_members
 from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.etcd_members import Member
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.etcd import client
-from haop.model.config.hosts import VOTER
+from haop.model.config.hosts import PACES, VOTER
 from haop.model.service import Service, State
-from haop.patroni import etcd_members
-from haop.patroni.etcd_members import Member
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -28,7 +27,7 @@ def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progre
     """
     states = {name: nodes.runtime.state(name).state for name in nodes.spec.voters}
     answering = [name for name, state in states.items() if state is not State.UNKNOWN]
-    with_data = [name for name in answering if voting.has_data(nodes, name)]
+    with_data = [name for name in answering if etcd_members.has_data(nodes, name)]
     if not with_data:
         return _begin(nodes, services, answering, progress)
     if due := tuple(name for name in with_data if states[name] is not State.RUNNING):
@@ -37,18 +36,18 @@ def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progre
                 nodes.runtime.resume(name)
                 nodes.runtime.start(services[name])
     with progress.step("wait for etcd"):
-        lists = {} if not due and voting.has_majority(nodes) else _lists(nodes, with_data)
+        lists = {} if not due and etcd_members.has_majority(nodes) else _lists(nodes, with_data)
         if lists and not _can_agree(nodes, lists, with_data):
             silent = [name for name in states if name not in answering]  # their etcd may answer although ssh does not
             if not _can_agree(nodes, lists, [*with_data, *(name for name in silent if _list(nodes, name))]):
                 _recover(nodes, services, lists, answering, progress)
-        voting.await_majority(nodes)
+        etcd_members.await_majority(nodes)
     return due
 
 
 def _can_agree(nodes: PatroniNodes, lists: Mapping[str, Sequence[Member]], names: Collection[str]) -> bool:
     """Whether these members, at their addresses of haop.toml, are a majority of what one of them knows."""
-    urls = voting.urls(nodes)
+    urls = etcd_members.urls(nodes)
     return any(_is_majority({urls[name] for name in names}, members) for members in lists.values())
 
 
@@ -69,7 +68,7 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
         for name in set(names) - lists.keys():
             if members := _list(nodes, name):
                 lists[name] = members
-        return len(lists) == len(names) or any(voting.has_majority(nodes, name) for name in lists)
+        return len(lists) == len(names) or any(etcd_members.has_majority(nodes, name) for name in lists)
 
     with suppress(DeadlineExceeded):
         wait_until(all_answered, deadline=_LIST_SECONDS, pause=0.1, waiting_for="the members of etcd")
@@ -78,7 +77,7 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
 
 def _list(nodes: PatroniNodes, name: str) -> Sequence[Member]:
     with suppress(ConnectionFailed):
-        return etcd_members.listed_for_peers(voting.endpoints(nodes)[name], nodes.project.tls)
+        return etcd_members.listed_for_peers(etcd_members.endpoints(nodes)[name], nodes.project.tls)
     return ()
 
 
@@ -90,7 +89,7 @@ def _recover(
     progress: Progress,
 ) -> None:
     """Most members have lost their data or their addresses: one goes on alone, and the others join it later."""
-    first, urls = next(iter(lists)), voting.urls(nodes)
+    first, urls = next(iter(lists)), etcd_members.urls(nodes)
     strays = [stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data]
     # Where haop can stop a member, or sees that it has no data, it cannot be part of another majority.
     reached = {*lists, *(stray.service for stray in strays)}
@@ -102,7 +101,7 @@ def _recover(
         nodes.runtime.stop(nodes.hosts.name_of(stray))
     go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
     # This member may have missed the last promotion: without these keys the next primary is chosen by the data alone.
-    for key in ("status", electing.GIVEN_UP):
+    for key in ("status", election.GIVEN_UP):
         client.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
     record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
 
@@ -113,12 +112,12 @@ def go_on_alone(nodes: PatroniNodes, service: Service, others: Collection[str], 
     See etcd's documentation, "Disaster recovery": `--force-new-cluster`.
     """
     name, tls = service.name, nodes.project.tls
-    place, url = [voting.endpoints(nodes)[name]], voting.urls(nodes)[name]
+    place, url = [etcd_members.endpoints(nodes)[name]], etcd_members.urls(nodes)[name]
     with progress.step(f"{name} goes on without the others"):
         for other in others:
             nodes.runtime.stop(other)
-        with voting.started_with(nodes, service, {"force-new-cluster": True}):
-            voting.await_majority(nodes, name)
+        with etcd_members.started_with(nodes, service, {"force-new-cluster": True}):
+            etcd_members.await_majority(nodes, name)
         (alone,) = etcd_members.listed(place, tls)
         if alone.url != url:
             etcd_members.move(place, tls, alone, url)
@@ -142,8 +141,52 @@ def _begin(
     with ExitStack() as started:
         with progress.step(f"start {', '.join(answering)}"):
             for name in answering:
-                started.enter_context(voting.started_with(nodes, services[name], new))
+                started.enter_context(etcd_members.started_with(nodes, services[name], new))
         with progress.step("wait for etcd"):
             for name in answering:
-                voting.await_majority(nodes, name)
+                etcd_members.await_majority(nodes, name)
     return tuple(answering)
+
+
+# Most hosts are gone for good, and with them etcd's majority: the members that are left go on alone.
+#
+# Only an operator can ask for that: if those hosts run, or come back with their data, they have the majority.
+
+
+def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
+    """The hosts that do not answer, or have no data, if the others are no majority."""
+    if etcd_members.has_majority(nodes):
+        return ()
+    left = _left(nodes)
+    lost = tuple(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in left)
+    return lost if left and 2 * len(lost) > len(nodes.spec.voters) else ()
+
+
+def _left(nodes: PatroniNodes) -> list[str]:
+    """The members whose hosts answer and have their data."""
+    answering = [name for name in nodes.spec.voters if nodes.runtime.state(name).state is not State.UNKNOWN]
+    return [name for name in answering if etcd_members.has_data(nodes, name)]
+
+
+def force_new_cluster(nodes: PatroniNodes, progress: Progress) -> None:
+    """Make the member that knows most the only one; `up` adds others to it.
+
+    Raises:
+        DeadlineExceeded: it does not start.
+    """
+    left, places = _left(nodes), etcd_members.endpoints(nodes)
+    first = max(left, key=lambda name: client.position(places[name], nodes.project.tls))
+    go_on_alone(nodes, nodes.services()[first], [name for name in left if name != first], progress)
+
+
+def await_end_of_lease(nodes: PatroniNodes) -> None:
+    """Wait until the lost primary is not the leader any more."""
+    assert nodes.spec.places
+    pace = PACES[nodes.spec.places.pace]
+
+    def ended() -> bool:
+        with suppress(ConnectionFailed):  # Patroni answers again once it has found etcd
+            return bool(nodes.observe().primary) or "leader" not in nodes.members(nodes.any_member()).values()
+        return False
+
+    wait_until(ended, deadline=3 * pace.ttl, pause=0.2, waiting_for="the lease of the lost primary to end")

@@ -5,11 +5,11 @@ from contextlib import ExitStack
 from functools import cached_property, partial
 
 from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
-from haop.engines.choosing import choose
-from haop.engines.streaming import fences, reinstating, stopping, sync_standbys
+from haop.engines.nodes import choose
+from haop.engines.streaming import promotions, recovery, shutdown, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
-from haop.engines.streaming.rejoining import rejoin
+from haop.engines.streaming.rejoin import rejoin
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.service import State
@@ -106,7 +106,7 @@ class Switchover:
             with self._members.connected(self.plan.new) as standby, ExitStack() as until:
                 self._note("stopping", old)
                 self._stopping = True
-                stop = stopping.stopped(
+                stop = shutdown.stopped(
                     self._members,
                     old,
                     seconds=_STOP_SECONDS,
@@ -123,7 +123,7 @@ class Switchover:
                     pause=0.002,
                     waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",
                 )
-                fences.await_certainty(data, old, fence, self._note)
+                promotions.await_certainty(data, old, fence, self._note)
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)
         except HaopError as error:
@@ -152,7 +152,7 @@ class Switchover:
 
     def _last_record(self) -> Lsn:
         """The position of the shutdown checkpoint, the primary's last WAL record."""
-        if (last := stopping.shutdown_checkpoint(self._members, self.plan.old)) is None:
+        if (last := shutdown.shutdown_checkpoint(self._members, self.plan.old)) is None:
             raise HaopError(f"{self.plan.old} did not stop cleanly within {_STOP_SECONDS} s and was killed")
         return last
 
@@ -171,6 +171,6 @@ class Switchover:
         if self._runtime.state(self.plan.old).state is not State.STOPPED:
             self._members.data.fence(self.plan.old)  # its shutdown is stuck: end it
         if self._promoting:
-            return reinstating.settle(self._members, self.plan.old, self.plan.new)
-        reinstating.reinstate(self._members, self.plan.old)
+            return recovery.settle(self._members, self.plan.old, self.plan.new)
+        recovery.reinstate(self._members, self.plan.old)
         return self.plan.old

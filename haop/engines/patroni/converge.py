@@ -7,18 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 
-from haop.engines import passwords, primary_setup, verifying
+from haop.engines import nodes as verifying
+from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import (
-    electing,
-    etcd_start,
-    init_scripts,
-    membership,
-    restoring,
-    shared_settings,
-    shutdown,
-    stored,
-)
+from haop.engines.patroni import dynamic_configuration, etcd_members, etcd_quorum, restore, shutdown, survey
+from haop.engines.patroni import election as electing
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
@@ -57,10 +50,10 @@ class Converging:
         nodes = self._nodes
         nodes.hosts.mend()
         started = self.start_etcd()
-        shared_settings.require_unsealed(nodes)
+        dynamic_configuration.require_unsealed(nodes)
         self._require_unpaused()
         self._stop_strays()
-        restoring.complete(nodes)
+        restore.complete(nodes)
         self._complete_down()
         election = electing.Election(nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss)
         election.run()
@@ -74,7 +67,7 @@ class Converging:
     def start_etcd(self) -> tuple[str, ...]:
         """Start etcd with the members of haop.toml, then what else runs beside the nodes. Returns what was started."""
         nodes = self._nodes
-        started = etcd_start.start(nodes, self._services, self._progress)
+        started = etcd_quorum.start(nodes, self._services, self._progress)
         if nodes.lock:
             wait_until(
                 nodes.lock.acquire,
@@ -83,7 +76,7 @@ class Converging:
                 waiting_for="the lock in etcd",
                 hint="haop status, then haop logs",
             )
-        started += membership.converge(nodes, self._services, self._progress)
+        started += etcd_members.converge(nodes, self._services, self._progress)
         for stray in nodes.hosts.strays.find():
             if not stray.has_data:
                 nodes.runtime.remove(nodes.hosts.name_of(stray))
@@ -91,7 +84,7 @@ class Converging:
 
     def _require_unpaused(self) -> None:
         """A paused Patroni starts no server and promotes nobody."""
-        if shared_settings.is_paused(self._nodes):
+        if dynamic_configuration.is_paused(self._nodes):
             observed = self._nodes.observe()
             if not observed.primary or any(_is_stopped(node.service.state) for node in observed.nodes):
                 raise Refused("Patroni is paused, so it starts no server", hint="haop guard resume, then haop up")
@@ -105,7 +98,7 @@ class Converging:
                 with self._progress.step(f"stop {name}, which is not in haop.toml"):
                     nodes.runtime.stop(name)
                     record(nodes.project, "stop removed node", f"on {stray.stack.host.address}", node=stray.service)
-                    if stray.service in stored.read(nodes).misplaced(nodes.spec):  # or it stays until its lease ends
+                    if stray.service in survey.read(nodes).misplaced(nodes.spec):  # or it stays until its lease ends
                         client.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{stray.service}"))
 
     def _complete_down(self) -> None:
@@ -133,10 +126,10 @@ class Converging:
     def primary(self) -> str | None:
         """The primary, once it has the leader's key: only then has Patroni finished a new cluster and its roles."""
         nodes, observed = self._nodes, self._nodes.observe()
-        init_scripts.require_no_failure(nodes, observed)
+        electing.require_no_failure(nodes, observed)
         refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses]
-        if not observed.primary and refusing and not passwords.restore_access(nodes):
-            leader = stored.read(nodes).leader
+        if not observed.primary and refusing and not primary_setup.restore_access(nodes):
+            leader = survey.read(nodes).leader
             for node in (node for node in refusing if node.name == leader):
                 self._get_access(node)
         with suppress(ConnectionFailed):
@@ -151,7 +144,7 @@ class Converging:
             HaopError: it goes on refusing.
         """
         name = leader.name
-        if name not in self._reloaded and (password := passwords.previous(self._nodes, leader)):
+        if name not in self._reloaded and (password := primary_setup.previous(self._nodes, leader)):
             self._nodes.hosts.amend(name, "patroni.yml", lambda text: _with_password(text, password))
         self._reload(name)
         if self._refuses_for(name) > _REFUSED_SECONDS:
@@ -178,8 +171,8 @@ class Converging:
             primary_setup.make_roles(nodes, link)
             primary_setup.set_passwords(nodes, link)
         primary_setup.make_database(nodes)
-        shared_settings.converge(nodes, primary)
-        passwords.remember(nodes.project, nodes.secrets)
+        dynamic_configuration.converge(nodes, primary)
+        primary_setup.remember(nodes.project, nodes.secrets)
         nodes.hosts.write_files(self._services[primary])
         self._reloaded.clear()
         self._refused_at.clear()

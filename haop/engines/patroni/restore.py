@@ -7,9 +7,9 @@ down in etcd first: whoever starts the cluster next completes it before a node s
 import shlex
 from pathlib import PurePosixPath
 
-from haop.engines.patroni import electing
+from haop.engines.patroni import election
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.dynamic import dynamic
+from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import run_beside
 from haop.errors import HaopError
 from haop.etcd import client
@@ -66,7 +66,7 @@ def complete(nodes: PatroniNodes) -> None:
     client.put(members, tls, nodes.key("initialize"), plan["system"])
     if client.read(members, tls, nodes.key("config")) is None:
         client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
-    client.write(members, tls, nodes.key(electing.GIVEN_UP), dict.fromkeys(electing.removed_nodes(nodes)))
+    client.write(members, tls, nodes.key(election.GIVEN_UP), dict.fromkeys(election.removed_nodes(nodes)))
     for name in (*_REMEMBERED, "restoring"):
         client.delete(members, tls, nodes.key(name))
 

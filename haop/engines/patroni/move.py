@@ -5,10 +5,10 @@ Until then it is what Patroni calls a standby cluster: its leader replicates fro
 
 from pathlib import PurePosixPath
 
-from haop.engines.patroni import shared_settings
+from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.converging import Converging
-from haop.engines.patroni.dynamic import standby_of
+from haop.engines.patroni.converge import Converging
+from haop.engines.patroni.services import standby_of
 from haop.errors import HaopError, Refused
 from haop.model.config.hosts import PACES
 from haop.model.config.sections import layout
@@ -70,8 +70,8 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
     nodes.runtime.create(services, progress.step)
     converging = Converging(nodes, services, progress)
     converging.start_etcd()
-    if (source := moved.source(nodes.project)) and shared_settings.read(nodes):
-        shared_settings.change(nodes, standby_of(source))
+    if (source := moved.source(nodes.project)) and dynamic_configuration.read(nodes):
+        dynamic_configuration.change(nodes, standby_of(source))
     converging.start(Kind.NODE)
 
 
@@ -158,7 +158,7 @@ def seal(nodes: PatroniNodes) -> None:
 
     A node that Patroni was just about to promote is demoted within its next loops.
     """
-    shared_settings.change(nodes, standby_of(_NOBODY))
+    dynamic_configuration.change(nodes, standby_of(_NOBODY))
     assert nodes.spec.places
     sealed_at, loops = SYSTEM_CLOCK.monotonic(), 2 * PACES[nodes.spec.places.pace].loop_wait
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Collection, Iterable
 
 from haop.engines.base import REJOIN_SECONDS, Note
-from haop.engines.patroni import shared_settings
+from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.moves import Switchover, await_primary
+from haop.engines.patroni.roles import Switchover, await_primary
 from haop.engines.primary_setup import primary_of
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.restarts import Restarts
@@ -41,7 +41,7 @@ def restart(
         if nodes.runtime.state(name).state is not State.RUNNING:
             raise Refused(f"{name} is not running", hint="start it: haop up")
     primary = primary_of(nodes)
-    shared_settings.converge(nodes, primary)
+    dynamic_configuration.converge(nodes, primary)
     names = [node.name for node in nodes.spec.nodes if only is None or node.name in only]
     changes = pending(nodes, outdated)
     if rolling or not changes.primary_first(frozenset(names)):

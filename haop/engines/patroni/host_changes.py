@@ -12,10 +12,10 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.engines.base import Note, Switch
-from haop.engines.patroni import shared_settings, shutdown, stored, voting
+from haop.engines.patroni import dynamic_configuration, etcd_members, shutdown, survey
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.moves import await_primary
-from haop.engines.patroni.stored import Stored
+from haop.engines.patroni.roles import await_primary
+from haop.engines.patroni.survey import Stored
 from haop.errors import ConnectionFailed, HostSilent, Refused
 from haop.etcd import client
 from haop.model.config.hosts import VOTER
@@ -50,7 +50,7 @@ class Rearrangement:
             lines.append("etcd then has one member: without its host there is no failover")
         if switch := self._switch:
             lines.insert(0, f"switch over {switch}: haop.toml removes {switch.old}, or moves it")
-        if (switch or self._moved_nodes) and shared_settings.is_paused(self._nodes):
+        if (switch or self._moved_nodes) and dynamic_configuration.is_paused(self._nodes):
             raise Refused("Patroni is paused, so it cannot move a node", hint="haop guard resume, then haop up")
         return lines
 
@@ -76,7 +76,7 @@ class Rearrangement:
     @cached_property
     def _stored(self) -> Stored:
         with suppress(ConnectionFailed):
-            return stored.read(self._nodes)
+            return survey.read(self._nodes)
         return Stored({})
 
     @cached_property
@@ -132,8 +132,8 @@ class Rearrangement:
 
     def _leaving(self) -> Sequence[str]:
         """The running members of etcd that leave or move, if the others keep a majority."""
-        nodes, urls = self._nodes, voting.urls(self._nodes)
-        running = {name: settings for name in urls if (settings := self._settings(name, voting.SETTINGS))}
+        nodes, urls = self._nodes, etcd_members.urls(self._nodes)
+        running = {name: settings for name in urls if (settings := self._settings(name, etcd_members.SETTINGS))}
         staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
         strays = (
             stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data

@@ -1,24 +1,25 @@
 """Bring a cluster up from any state, and verify its replication."""
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 
-from haop.engines import passwords, primary_setup, verifying
+from haop.engines import nodes as verifying
+from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignored
-from haop.engines.streaming import recovering, reinstating, restarting, sync_standbys
+from haop.engines.streaming import recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
-from haop.engines.streaming.passwords import converge_passwords
-from haop.engines.streaming.planning import Plan
-from haop.engines.streaming.rejoining import rejoin
-from haop.engines.streaming.survey import survey
-from haop.errors import HaopError
+from haop.engines.streaming.rejoin import rejoin
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary
 from haop.model.server import Role
-from haop.model.service import Service, State
+from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, NoAnswer, Unreachable, no_primary_error
 from haop.postgres import replication
+from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.primary_conninfo import followed_by
 from haop.project import guard_hold, intent
 from haop.runtimes.base import Partitionable
 from haop.system.progress import Progress
@@ -27,6 +28,68 @@ from haop.system.waiting import wait_until
 _START_SECONDS = 300.0
 _MAY_BE_STARTING = {NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST}
 _ENDED = {State.STOPPED, State.ABSENT}
+
+_ANSWER_SECONDS = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The nodes to change, and how; all others are running."""
+
+    resume: tuple[str, ...]
+    primary: str | None  # to start first
+    standbys: tuple[str, ...]  # to start, or to clone if they have no data
+    rejoin: tuple[str, ...]  # fenced nodes
+    left: tuple[str, ...] = ()  # they need a rebuild, which `haop up` does not start by itself
+
+    def __str__(self) -> str:
+        """What was done, for the audit trail."""
+        started = (*([self.primary] if self.primary else []), *self.standbys)
+        parts = {"unpaused": self.resume, "started": started, "rejoined": self.rejoin, "need a rebuild:": self.left}
+        return (
+            "; ".join(f"{verb} {', '.join(names)}" for verb, names in parts.items() if names)
+            or "all nodes were running"
+        )
+
+
+def plan_up(states: Mapping[str, ServiceState], primaries: frozenset[str], empty: frozenset[str]) -> Plan:
+    """Plan from the runtime's view of the nodes. Pure.
+
+    Args:
+        states: of every node, in the order of `haop.toml`.
+        primaries: nodes with a primary's data.
+        empty: nodes without data; one of them may be running, and about to initialise or to clone.
+
+    Raises:
+        NoPrimary: no unfenced node has a primary's data, or several do and none of them is running.
+    """
+    down = [name for name, state in states.items() if state.state in {State.STOPPED, State.ABSENT}]
+    fenced = [name for name in down if states[name].fenced]
+    able = [name for name in primaries if not states[name].fenced]
+    if empty == states.keys():
+        able = [next(iter(states))]
+    elif not able:
+        hint = "promote the most advanced standby: haop failover (the standbys have been started)"
+        if primaries and primaries | empty == states.keys():
+            former = " or ".join(sorted(primaries))
+            hint = f"restore the last primary's data; or accept their loss: haop failover --to {former} --accept-loss"
+        raise NoPrimary("no primary: every former primary is fenced", hint=hint)
+    # If a primary is running, the others follow it, also other nodes with a primary's data.
+    serves = any(name not in down for name in able)
+    first = [] if serves else [name for name in down if name in able]
+    if len(first) > 1 and len(first) == len(able):
+        hint = (
+            "find out which is ahead: pg_controldata; then remove the data of the others (.haop/local/NODE/data; with "
+            "compose, haop down, then their volumes), and clone them again: haop up"
+        )
+        raise NoPrimary(f"{' and '.join(first)} all have a primary's data, and none is running", hint=hint)
+    return Plan(
+        resume=tuple(name for name, state in states.items() if state.state is State.PAUSED),
+        primary=first[0] if first else None,
+        standbys=tuple(name for name in down if name not in fenced and name not in first[:1]),
+        rejoin=tuple(name for name in fenced if not states[name].needs_rebuild),
+        left=tuple(name for name, state in states.items() if state.needs_rebuild),
+    )
 
 
 def converge(members: Members, services: Mapping[str, Service], progress: Progress) -> Plan:
@@ -44,10 +107,10 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
         NoPrimary: no node may start as the primary, or two did.
         DeadlineExceeded: a step took too long; the next call continues from there.
     """
-    passwords.restore_access(members)
+    primary_setup.restore_access(members)
     if begun := intent.read(members.project):
         with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
-            recovering.recover(members, begun.node)
+            recovery.recover(members, begun.node)
     plan = survey(members, services)
     _Converging(members, services, progress).run(plan)
     return plan
@@ -70,9 +133,9 @@ class _Converging:
         self.left |= {*plan.left}
         if plan.primary:
             self.start_primary(plan.primary)
-        passwords.restore_access(self.members)
+        primary_setup.restore_access(self.members)
         self.require_one_primary()
-        recovering.repoint_standbys(self.members)
+        recovery.repoint_standbys(self.members)
         with self.progress.step("set up roles and slots"):
             self.set_up_primary()
         self.start_standbys(plan.standbys)
@@ -189,8 +252,8 @@ class _Converging:
         with self.progress.step(f"wait for every standby to stream{self.exceptions()}"):
             observed = self.await_streaming(standbys)
             sync_standbys.restore(self.members)
-            restarting.reload(self.members, observed)
-        restarting.unblock(self.members, self.progress)
+            restart.reload(self.members, observed)
+        restart.unblock(self.members, self.progress)
         observed = self.await_streaming(standbys)  # some may have been restarted
         self.left |= {node.name for node in observed.standbys} - {node.name for node in observed.replaying}
         with self.progress.step(f"verify: every standby replays a token written on the primary{self.exceptions()}"):
@@ -246,8 +309,51 @@ class _Converging:
         if node.service.state in _ENDED:
             raise HaopError(f"{name} ended: {self.members.exit_reason(name)}", hint=f"haop logs --node {name}")
         if isinstance(node, Unreachable) and node.refuses and node.code != FULL:
-            if passwords.restore_access(self.members):
+            if primary_setup.restore_access(self.members):
                 return False
             hint = "the passwords in .env must be those of this cluster: restore .env from your backup"
             raise HaopError(f"{name} is running, but refuses haop's connections: {node.reason}", hint=hint)
-        return reinstating.accepts_writes(node)
+        return recovery.accepts_writes(node)
+
+
+def survey(members: Members, services: Mapping[str, Service]) -> Plan:
+    """Read the state of all nodes, and plan.
+
+    Raises:
+        NoPrimary: no node may be the primary. The standbys are started, so that an operator can promote one.
+    """
+    nodes = [node.name for node in members.spec.nodes]
+    states = {name: members.runtime.state(name) for name in nodes}
+    primaries = frozenset(name for name in nodes if members.role_on_disk(name) is Role.PRIMARY)
+    try:
+        return plan_up(states, primaries, frozenset(name for name in nodes if members.role_on_disk(name) is None))
+    except NoPrimary:
+        _start_standbys(members, services, [n for n, s in states.items() if s.state is State.STOPPED])
+        raise
+
+
+def _start_standbys(members: Members, services: Mapping[str, Service], stopped: Sequence[str]) -> None:
+    """Start the standbys, so that the operator can promote one."""
+    unfenced = [name for name in stopped if not members.runtime.state(name).fenced]
+    standbys = [name for name in unfenced if members.role_on_disk(name) is Role.STANDBY]
+    for name in standbys:
+        members.runtime.start(services[name])
+    with suppress(DeadlineExceeded):
+        wait_until(
+            lambda: verifying.have_started(members, standbys),
+            deadline=_ANSWER_SECONDS,
+            pause=0.05,
+            waiting_for=f"{', '.join(standbys)} to answer",
+        )
+
+
+def converge_passwords(members: Members, primary: BoundedConnection) -> None:
+    """Set changed passwords on the primary, and give them to every running node."""
+    own = members.secrets
+    primary_setup.set_passwords(members, primary)
+    members.runtime.refresh([node.name for node in members.spec.nodes])
+    for standby in members.observe().standbys:
+        with connected(standby.endpoint, members.accounts.admin) as link:
+            if upstream := followed_by(replication.upstream(link), own.replication_user):
+                replication.follow(link, upstream, members.spec.node(standby.name).slot)
+    primary_setup.remember(members.project, own)

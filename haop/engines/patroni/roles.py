@@ -1,23 +1,28 @@
 """Changes of roles that an operator asks Patroni for. Each waits for what it observes, not for Patroni's word."""
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
+from typing import Any
 
 from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
-from haop.engines.patroni import candidates, stored, surviving
+from haop.engines.nodes import choose
+from haop.engines.patroni import etcd_quorum
+from haop.engines.patroni import survey as stored
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.converging import Converging
-from haop.engines.patroni.first_node import most_advanced
-from haop.engines.patroni.survey import survey
-from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.engines.patroni.converge import Converging
+from haop.engines.patroni.survey import most_advanced, survey
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
 from haop.model.service import State
-from haop.model.status import Reachable
+from haop.model.status import ClusterStatus, Reachable
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _MOVE_SECONDS = 90.0
+
+_READY_SECONDS = 20.0  # a start of Patroni and of its server, and two of its loops
 
 
 class Switchover:
@@ -30,7 +35,7 @@ class Switchover:
     @cached_property
     def plan(self) -> Switch:
         """See `candidates.await_one`."""
-        return candidates.await_one(self._nodes, self._to)
+        return await_one(self._nodes, self._to)
 
     def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
         """Ask for it, wait until the new primary accepts writes, and until the old one streams from it."""
@@ -75,7 +80,7 @@ class Failover:
             if address := keys.misplaced(self._nodes.spec).get(keys.leader or ""):
                 hint = "if haop.toml is right: haop up; else correct it"
                 raise Refused(f"{keys.leader} at {address} is the primary; haop.toml does not have it there", hint=hint)
-        lost = surviving.lost_hosts(self._nodes)
+        lost = etcd_quorum.lost_hosts(self._nodes)
         if lost and not self._accept_loss:
             raise Refused(
                 f"{' and '.join(lost)} do not answer: without them etcd has no majority, and nobody may promote",
@@ -98,9 +103,9 @@ class Failover:
         """Ask for it, and wait until the standby accepts writes."""
         plan = self.plan
         if plan.without:
-            surviving.go_on(self._nodes, progress)
+            etcd_quorum.force_new_cluster(self._nodes, progress)
             if self._nodes.observe().standbys:
-                surviving.await_end_of_lease(self._nodes)
+                etcd_quorum.await_end_of_lease(self._nodes)
             else:  # it was stopped, or has started while etcd had no majority
                 Converging(self._nodes, self._nodes.services(), progress, accept_loss=True).run()
             note("goes on without " + " and ".join(plan.without), "etcd")
@@ -212,3 +217,58 @@ def await_primary(nodes: PatroniNodes, name: str) -> None:
         waiting_for=f"{name} to be the primary",
         hint=f"Patroni's reasons: haop logs --node {name}",
     )
+
+
+def await_one(nodes: PatroniNodes, to: str | None) -> Switch:
+    """Choose `to`, or the best standby that is ready; wait some seconds for standbys that are about to be.
+
+    Raises:
+        NoPrimary: there is no primary, or Patroni would not promote the standby.
+        Refused: no standby is streaming, or `to` is not.
+    """
+
+    def settled() -> tuple[ClusterStatus, set[str]] | None:
+        status, found = _look(nodes)
+        if not is_worth_waiting(status, found, to):
+            return status, found
+        for node in status.reachable:
+            nodes.look_now(node.name)
+        return None
+
+    try:
+        status, found = wait_until(settled, deadline=_READY_SECONDS, pause=0.2, waiting_for="a standby to be ready")
+    except DeadlineExceeded:
+        status, found = _look(nodes)
+    plan = choose(status, to, found)
+    if plan.new not in found:
+        problem = f"switchover not started: Patroni would not promote {plan.new}"
+        raise NoPrimary(problem, hint=f"see why: haop status, then haop logs --node {plan.old}")
+    return plan
+
+
+def ready(status: ClusterStatus, members: Iterable[Mapping[str, Any]], *, sync: bool) -> set[str]:
+    """The standbys that stream and that Patroni would promote; `members` are those of its answer to `/cluster`."""
+    roles = {"sync_standby", "quorum_standby"} if sync else {"replica"}
+    accepted = {
+        each["name"] for each in members if each["role"] in roles and not each.get("tags", {}).get("nofailover")
+    }
+    return {node.name for node in status.standbys if node.name in accepted and status.streams(node.name)}
+
+
+def is_worth_waiting(status: ClusterStatus, found: set[str], to: str | None) -> bool:
+    """Whether a standby runs and may stream soon, or the wanted one streams and is not among the ready ones yet."""
+    if not status.primary or to == status.primary.name:
+        return False
+    running = {node.name for node in status.nodes if node.service.state is State.RUNNING} - {status.primary.name}
+    able = {name for name in running if not status.replay_hold(name) and not status.lacks_wal(name)}
+    wanted = able & {to} if to else able
+    return bool(wanted) and not (wanted & found and all(map(status.streams, able)))
+
+
+def _look(nodes: PatroniNodes) -> tuple[ClusterStatus, set[str]]:
+    status, members = nodes.observe(), list[Mapping[str, Any]]()
+    if status.primary:
+        with suppress(ConnectionFailed):
+            answer = nodes.ask(status.primary.name, "/cluster")
+            members = answer.body["members"] if answer.accepted else []
+    return status, ready(status, members, sync=nodes.sync)

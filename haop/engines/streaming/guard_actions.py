@@ -7,14 +7,15 @@ from dataclasses import replace
 from datetime import datetime
 
 from haop.engines.base import Examined, Note, Promotion
-from haop.engines.streaming import discarded_wal, recovering, reinstating, unconfirmed, upstream
+from haop.engines.streaming import discarded_wal, following, recovery, unconfirmed_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
+from haop.engines.streaming.following import restart_as_standby
 from haop.engines.streaming.members import Members
-from haop.engines.streaming.returning import start_rejoin
 from haop.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.model.server import Role
+from haop.model.server import Role, Slot
+from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import guard_hold, intent
@@ -30,7 +31,7 @@ class StreamingKeeper:
 
     def reserve(self) -> None:
         """For the record of unconfirmed standbys, and for the name of the last primary."""
-        unconfirmed.reserve(self._members.project)
+        unconfirmed_standbys.reserve(self._members.project)
         self._members.promotions.reserve()
 
     def stand_by(self, node: str, *, candidate: bool) -> None:
@@ -45,9 +46,9 @@ class StreamingKeeper:
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
         """For a standby that does not answer, also its upstream, and whether that has lost WAL that it needs."""
         members, role = self._members, self._members.role_on_disk(node)
-        follows = upstream.from_files(members, node) if silent and role is not Role.PRIMARY else None
+        follows = following.from_files(members, node) if silent and role is not Role.PRIMARY else None
         lacks = (
-            primary is not None and follows == primary[0] and upstream.seems_to_need_lost_wal(members, node, *primary)
+            primary is not None and follows == primary[0] and following.seems_to_need_lost_wal(members, node, *primary)
         )
         return Examined(role=role, rejoining=members.data.rejoining(node), follows=follows, lacks=lacks)
 
@@ -64,7 +65,7 @@ class StreamingKeeper:
 
         done = Failover(members, None, policy, silent).run(UNSEEN, note_and_wait)
         with suppress(HaopError):  # the failover is complete; `reconcile` writes the record again
-            unconfirmed.settle(members.project, done.node)
+            unconfirmed_standbys.settle(members.project, done.node)
         return done
 
     def reinstate(self) -> tuple[str, ...]:
@@ -75,10 +76,10 @@ class StreamingKeeper:
         fenced = tuple(name for name in names if members.runtime.state(name).fenced and roles[name] is Role.PRIMARY)
         begun = intent.read(members.project)
         if begun and begun.node in fenced:
-            recovering.recover(members, begun.node)
+            recovery.recover(members, begun.node)
         elif len(fenced) == 1 and all(roles[name] is not Role.PRIMARY for name in names if name not in fenced):
-            recovering.require_last(members, fenced[0])
-            reinstating.settle(members, fenced[0])
+            recovery.require_last(members, fenced[0])
+            recovery.settle(members, fenced[0])
         else:
             raise HaopError("cannot tell which node may be primary", hint="haop status")
         return fenced
@@ -100,7 +101,7 @@ class StreamingKeeper:
             members.promotions.settle(primary)
             with members.connected(primary) as link:
                 replication.ensure_slots(link, [node.slot for node in members.spec.nodes if node.name != primary])
-            recovering.repoint_standbys(members)
+            recovery.repoint_standbys(members)
         return discarded_wal.collect(members).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
@@ -121,3 +122,59 @@ def _warm_up(session: BoundedConnection) -> None:
     """Ask what a failover will ask."""
     if observe.ask(session).role is Role.STANDBY:
         replication.advance(session)
+
+
+def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
+    """Start the node: in its last role if there is no primary; else as a standby that follows, is rewound, or cloned.
+
+    Args:
+        members: of the cluster.
+        name: of a node that is not running, or not streaming.
+        rebuild: whether its data may be replaced by a clone if nothing else helps.
+
+    Returns:
+        What was started; None if the node follows the primary already, and its replay is paused or delayed.
+
+    Raises:
+        HaopError: only a rebuild would help, and it is not allowed.
+    """
+    runtime, status = members.runtime, members.observe()
+    if not status.primaries:
+        runtime.start(members.services()[name])
+        return "started"
+    primary = members.primary_for(status, name)
+    slot = status.slot(members.spec.node(name).slot)
+    if status.streams(name) or members.data.rejoining(name):
+        return "already streaming, or being cloned or rewound"
+    node = status.node(name)
+    if isinstance(node, Reachable) and not members.needs_rewind(status, name) and not _is_lost(slot):
+        return _repoint(members, status, node, primary)
+    if rebuild and (_is_lost(slot) or members.data.rebuilding(name)):
+        return _clone(members, status, name, primary)
+    if _is_lost(slot):
+        raise HaopError(f"{primary} no longer has the WAL that {name} needs", hint=f"haop rebuild {name}")
+    try:
+        restart_as_standby(members, status, name)
+    except HaopError:  # it can neither follow nor be rewound
+        if not rebuild:
+            raise
+        return _clone(members, status, name, primary)
+    return f"started as a standby of {primary}"
+
+
+def _repoint(members: Members, status: ClusterStatus, node: Reachable, primary: str) -> str | None:
+    if status.replay_hold(node.name) and node.server.upstream == members.runtime.endpoint(primary, peers=True):
+        return None
+    members.repoint(node.name, primary)
+    return f"repointed to {primary}"
+
+
+def _clone(members: Members, status: ClusterStatus, name: str, primary: str) -> str:
+    members.take_down(status, name)
+    members.data.readmit(name, rebuild=True)
+    members.runtime.start(members.services()[name])
+    return f"started to clone {primary}"
+
+
+def _is_lost(slot: Slot | None) -> bool:
+    return slot is not None and slot.wal_status == "lost"

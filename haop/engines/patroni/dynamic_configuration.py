@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from haop.engines.patroni import strictness, voting
+from haop.engines.patroni import etcd_members
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.dynamic import dynamic
+from haop.engines.patroni.services import dynamic
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.etcd import client
 from haop.postgres import settings
@@ -40,7 +40,7 @@ def require_unsealed(nodes: PatroniNodes) -> None:
     Raises:
         Refused: it follows another cluster.
     """
-    if voting.has_majority(nodes) and (read(nodes) or {}).get("standby_cluster"):
+    if etcd_members.has_majority(nodes) and (read(nodes) or {}).get("standby_cluster"):
         hint = "work in the folder of that cluster: haop move completes or undoes it from there"
         raise Refused("this cluster follows another one, or has moved to it", hint=hint)
 
@@ -61,7 +61,7 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
             document["slots"] = {**dict.fromkeys(current.get("slots") or ()), **wanted["slots"]}
         nodes.request(primary, "/config", document, method="PATCH")
         record(nodes.project, "change Patroni's configuration", ", ".join(changed))
-    strictness.converge(nodes, primary)
+    _apply_sync_strict(nodes, primary)
     if "postgresql" in changed:
         asked = wanted["postgresql"]["parameters"]
 
@@ -72,3 +72,53 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
 
         with suppress(DeadlineExceeded):  # it may write a value in another way
             wait_until(told, deadline=_LOOPS_SECONDS, pause=0.2, waiting_for="Patroni to write the settings")
+
+
+def _apply_sync_strict(nodes: PatroniNodes, primary: str) -> None:
+    """Have the primary's commits wait, or go on, as Patroni's configuration already says.
+
+    Raises:
+        DeadlineExceeded: Patroni does not change `synchronous_standby_names`.
+    """
+    if nodes.spec.sync_strict:
+        _tighten(nodes, primary)
+    elif nodes.sync and _waits_for_any(nodes):
+        _relax(nodes, primary)
+
+
+def _tighten(nodes: PatroniNodes, primary: str) -> None:
+    """Patroni replaces an empty setting by "*" when it reloads, once its loop has read the configuration."""
+
+    def waits() -> bool:
+        if all(node.server.synchronous_standby_names for node in nodes.observe().primaries):
+            return True
+        nodes.request(primary, "/reload")
+        nodes.look_now(primary)
+        return False
+
+    wait_until(
+        waits,
+        deadline=_LOOPS_SECONDS,
+        pause=0.5,
+        waiting_for=f"{primary} to require a standby",
+        hint=f"haop logs --node {primary}",
+    )
+
+
+def _relax(nodes: PatroniNodes, primary: str) -> None:
+    """Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby."""
+    nodes.request(primary, "/config", {"synchronous_mode": True}, method="PATCH")
+    try:
+        wait_until(
+            lambda: not _waits_for_any(nodes),
+            deadline=_LOOPS_SECONDS,
+            pause=0.1,
+            waiting_for=f"{primary} to go on alone",
+            hint=f"haop logs --node {primary}",
+        )
+    finally:
+        nodes.request(primary, "/config", {"synchronous_mode": "quorum"}, method="PATCH")
+
+
+def _waits_for_any(nodes: PatroniNodes) -> bool:
+    return any("*" in node.server.synchronous_standby_names for node in nodes.observe().primaries)

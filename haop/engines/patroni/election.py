@@ -8,18 +8,17 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
-from haop.engines.patroni import first_node, init_scripts, stored
+from haop.engines.patroni import survey as stored
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.dynamic import dynamic
-from haop.engines.patroni.first_node import Data
-from haop.engines.patroni.stored import Stored
-from haop.engines.patroni.survey import Survey, survey
-from haop.errors import DeadlineExceeded, NoPrimary, Refused
+from haop.engines.patroni.services import dynamic
+from haop.engines.patroni.survey import Data, Stored, Survey, survey
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.etcd import client
 from haop.model.config.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
+from haop.model.status import ClusterStatus, Unreachable
 from haop.project.audit import record
-from haop.runtimes.hosts import deployment
+from haop.runtimes.hosts import deployment, init_scripts
 from haop.sidecars import registry
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -136,14 +135,14 @@ class Election:
         """Make the most advanced node the primary. If it does not start, the next call takes another one."""
         nodes, keys = self._nodes, stored.read(self._nodes)
         memory = keys.memory if keys.system in {data.system for data in held.found.values()} else None
-        given_up = first_node.still_given_up(keys.document(GIVEN_UP) or (), held.found, memory)
+        given_up = stored.still_given_up(keys.document(GIVEN_UP) or (), held.found, memory)
         found = {name: data for name, data in held.found.items() if name not in given_up} or held.found
         able = {name: data for name, data in found.items() if name not in self._failed}
         if not able:
             raise NoPrimary(f"{' and '.join(self._failed)} did not start as primary", hint="see why: haop logs")
-        name = first_node.most_advanced(able, memory)
+        name = stored.most_advanced(able, memory)
         unread, removed = {*held.silent, *held.damaged} - given_up, {*removed_nodes(nodes)} - given_up
-        problem = first_node.risk(found, memory, silent=unread, blank=(*held.blank, *given_up), removed=removed)
+        problem = stored.risk(found, memory, silent=unread, blank=(*held.blank, *given_up), removed=removed)
         if problem and (damaged := sorted(unread & held.damaged.keys())):
             problem = f"{damaged[0]} may have later data, but they cannot be read: {held.damaged[damaged[0]]}"
         if ahead := [each for each in found if found[each].position > found[name].position]:
@@ -215,7 +214,7 @@ class Election:
 
     def _primary_while_running(self, name: str) -> str | None:
         if self._nodes.runtime.state(name).state is not State.RUNNING:
-            init_scripts.require_no_failure(self._nodes, self._nodes.observe())
+            require_no_failure(self._nodes, self._nodes.observe())
             raise NoPrimary(f"{name} has ended", hint=f"haop logs --node {name}")
         return self._primary()
 
@@ -231,3 +230,20 @@ def take_back(nodes: PatroniNodes, streaming: Collection[str]) -> None:
     members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP)
     if given_up := client.read(members, tls, key):
         client.write(members, tls, key, {name: None for name in given_up if name not in streaming})
+
+
+def require_no_failure(nodes: PatroniNodes, observed: ClusterStatus) -> None:
+    """Stop the nodes if one could not make the new cluster; the next `haop up` begins again.
+
+    Raises:
+        HaopError: names the script.
+    """
+    runtime = nodes.hosts
+    known = [node for node in observed.nodes if node.service.state is not State.UNKNOWN]
+    if not all(isinstance(node, Unreachable) for node in known):
+        return
+    for node in known:
+        if reason := init_scripts.failure(nodes.project, runtime.containers(node.name), node.name):
+            for each in known:
+                runtime.stop(each.name)
+            raise HaopError(f"{node.name}: {reason}", hint=f"haop logs --node {node.name}; then: haop up")

@@ -1,0 +1,264 @@
+"""The members of etcd: lists them, and makes them those of `haop.toml`, one change at a time."""
+
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from haop.engines.patroni.control import PatroniNodes
+from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
+from haop.etcd import client, https
+from haop.model.config.hosts import VOTER
+from haop.model.service import Endpoint, Service, State
+from haop.project.audit import audited
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_CHANGE_SECONDS = 60.0
+PEER = "haop.peer"  # haop's certificate for the peers' port. It names no address: etcd would compare that with haop's
+
+SETTINGS = PurePosixPath("etcd.yaml")
+_DATA = PurePosixPath("/data/etcd/member")
+_START_SECONDS = 60.0
+
+
+class Member(NamedTuple):
+    """A member, as etcd lists it."""
+
+    id: str
+    name: str  # empty until it has joined
+    url: str  # for its peers
+    votes: bool = True  # it is no learner
+    started: bool = True  # at least once
+
+    @property
+    def joined(self) -> bool:
+        """Whether it has been a full member."""
+        return self.votes and self.started
+
+    @property
+    def endpoint(self) -> Endpoint:
+        """Where it answers clients."""
+        host, _, port = urlsplit(self.url).netloc.rpartition(":")
+        return Endpoint(host, int(port) - 1)
+
+
+def listed(members: Sequence[Endpoint], tls: Path) -> list[Member]:
+    """All members, as the first of these that answers knows them.
+
+    Raises:
+        ConnectionFailed: none does.
+    """
+    return _parsed(client.ask(members, tls, "cluster/member/list", {})["members"])
+
+
+def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
+    """The same from a member that has had no majority since it started: it answers only its peers.
+
+    Raises:
+        ConnectionFailed: it does not answer.
+    """
+    answer = https.ask(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
+    if not isinstance(answer.body, list):
+        raise ConnectionFailed(f"etcd on {member}: {answer.body}")
+    return _parsed({**each, "ID": each["id"]} for each in answer.body)
+
+
+def add_learner(members: Sequence[Endpoint], tls: Path, url: str) -> list[Member]:
+    """Expect a new member. It has no vote yet, so the majority does not depend on it. Returns all members."""
+    return _parsed(_change(members, tls, "add", {"peerURLs": [url], "isLearner": True})["members"])
+
+
+def promote(members: Sequence[Endpoint], tls: Path, learner: Member) -> None:
+    """Give a learner its vote, as soon as it has caught up."""
+    _change(members, tls, "promote", {"ID": learner.id})
+
+
+def remove(members: Sequence[Endpoint], tls: Path, member: Member) -> None:
+    """Expel a member. It cannot return with its data."""
+    _change(members, tls, "remove", {"ID": member.id}, done="member not found")
+
+
+def move(members: Sequence[Endpoint], tls: Path, member: Member, url: str) -> None:
+    """Change the address at which its peers reach a member."""
+    _change(members, tls, "update", {"ID": member.id, "peerURLs": [url]})
+
+
+def _change(
+    members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str, Any], done: str | None = None
+) -> Mapping[str, Any]:
+    """Ask until etcd accepts it: it refuses for some seconds after each change, and while it elects a leader.
+
+    Raises:
+        DeadlineExceeded: it keeps refusing; with its reason.
+    """
+    reason = ""
+
+    def accepted() -> Mapping[str, Any] | None:
+        nonlocal reason
+        try:
+            return client.ask(members, tls, f"cluster/member/{what}", document)
+        except ConnectionFailed as error:
+            reason = error.message
+            return {"done": True} if done and done in reason else None
+
+    try:
+        return wait_until(accepted, deadline=_CHANGE_SECONDS, pause=0.25, waiting_for=f"etcd to {what} a member")
+    except DeadlineExceeded as error:
+        hint = (
+            "both ports of etcd must be open between all hosts, and each host must send from its address in haop.toml "
+            "(ip route get OTHER-HOST); then: haop up"
+        )
+        raise DeadlineExceeded(f"{error.message}: {reason}", hint=hint) from None
+
+
+def _parsed(members: Iterable[Mapping[str, Any]]) -> list[Member]:
+    return [
+        Member(
+            str(each["ID"]),
+            each.get("name", ""),
+            each["peerURLs"][0],
+            votes=not each.get("isLearner"),
+            started=bool(each.get("clientURLs")),
+        )
+        for each in members
+    ]
+
+
+def changes(
+    members: Sequence[Member],
+    wanted: Mapping[str, str],
+    *,
+    blank: Collection[str],
+    silent: Collection[str],
+    alive: Collection[Member],
+) -> list[Member | str]:
+    """The members to expel and the services to join, in order. A new member joins before a working one leaves.
+
+    Args:
+        members: those that etcd has.
+        wanted: the URL of each service of haop.toml.
+        blank: services without data. They have forgotten their votes, so etcd refuses them under their old identity.
+        silent: services whose hosts do not answer; they stay as they are.
+        alive: the members that answer.
+
+    Raises:
+        Refused: a working member would leave the others without a majority.
+    """
+    names = {url: name for name, url in wanted.items()}
+
+    def stays(member: Member) -> bool:
+        name = names.get(member.url)
+        is_whole = member.joined and name == f"{VOTER}{member.name}" and name not in blank
+        return is_whole or (name in silent and member.votes)
+
+    staying = {names[member.url] for member in members if stays(member)}
+    leaving = [member for member in members if not stays(member)]
+    steps: list[Member | str] = [member for member in leaving if member not in alive]
+    for name, url in wanted.items():
+        if name not in staying and name not in silent:
+            steps += [each for each in leaving if each not in steps and (each.url == url or name == VOTER + each.name)]
+            steps.append(name)
+    steps += [member for member in leaving if member not in steps]
+    absent = [name for name in wanted if name in silent and name not in staying]
+    if absent and (living := [member for member in leaving if member in alive and member.votes]):
+        hint = "correct that host in haop.toml, or start it"
+        raise Refused(f"the member of etcd on {living[0].name} stays: {absent[0]} does not answer", hint=hint)
+    voters, working = sum(member.votes for member in members), sum(member.votes for member in alive)
+    for step in steps:
+        if isinstance(step, str):
+            voters, working = voters + 1, working + 1
+        elif step.votes:
+            voters, working = voters - 1, working - (step in alive)
+            if step in alive and 2 * working <= voters:
+                hint = "first make the others work: haop status; or undo the change in haop.toml"
+                raise Refused(f"without its member on {step.name}, etcd would have no majority", hint=hint)
+    return steps
+
+
+def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
+    """Carry out `changes`, and delete the containers of former members. Returns the services that have joined."""
+    tls, wanted = nodes.project.tls, urls(nodes)
+    members = listed(nodes.voters(), tls)
+    silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
+    blank = [name for name in wanted if name not in silent and not has_data(nodes, name)]
+    steps = changes(members, wanted, blank=blank, silent=silent, alive=())
+    if steps:  # liveness changes only the order, and asking a dead member takes seconds
+        alive = [member for member in members if client.votes(member.endpoint, tls)]
+        steps = changes(members, wanted, blank=blank, silent=silent, alive=alive)
+    for step in steps:
+        if isinstance(step, str):
+            with progress.step(f"add {step} to etcd"), audited(nodes.project, "replace member of etcd") as outcome:
+                outcome.detail = step
+                _join(nodes, services[step], progress)
+        else:
+            what = f"{step.name or 'a learner'} at {step.endpoint.host}"
+            with progress.step(f"remove {what} from etcd"), audited(nodes.project, "remove member of etcd") as outcome:
+                outcome.detail = what
+                remove(nodes.voters(), tls, step)
+                await_majority(nodes)  # it may have been etcd's leader
+    return tuple(step for step in steps if isinstance(step, str))
+
+
+def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
+    name, tls = service.name, nodes.project.tls
+    url = urls(nodes)[name]
+    others = [member.endpoint for member in listed(nodes.voters(), tls) if member.joined]
+    nodes.runtime.remove(name)  # what it has is of a former membership
+    nodes.runtime.create({name: service}, progress.step)
+    members = add_learner(others, tls, url)
+    learner = next(member for member in members if member.url == url)
+    known = (f"{name.removeprefix(VOTER) if each is learner else each.id}={each.url}" for each in members)
+    with started_with(nodes, service, {"initial-cluster": ",".join(known)}):
+        promote(others, tls, learner)
+        await_majority(nodes, name)
+
+
+def endpoints(nodes: PatroniNodes) -> Mapping[str, Endpoint]:
+    """Where each member of haop.toml answers clients, by the name of its service."""
+    assert nodes.spec.places
+    return {f"{VOTER}{host}": place for host, place in zip(nodes.spec.places.voters, nodes.voters(), strict=True)}
+
+
+def urls(nodes: PatroniNodes) -> Mapping[str, str]:
+    """Where each answers its peers."""
+    return {name: f"https://{place.host}:{place.port + 1}" for name, place in endpoints(nodes).items()}
+
+
+def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
+    """Whether etcd accepts writes, as one of its members says, or that one: it says so only if it has a leader."""
+    asked = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
+    return any(client.votes(place, nodes.project.tls) for place in asked)
+
+
+def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
+    """Wait until `has_majority`."""
+    wait_until(
+        lambda: has_majority(nodes, of),
+        deadline=_START_SECONDS,
+        pause=0.1,
+        waiting_for=f"{of} to answer" if of else "a majority of etcd's members",
+        hint="both ports of etcd must be open between all hosts; see: haop doctor, haop logs",
+    )
+
+
+def has_data(nodes: PatroniNodes, name: str) -> bool:
+    """Whether a member has something in its volume. Its host answers."""
+    containers = nodes.hosts.containers(name)
+    return containers.inspect(name) is not None and containers.size(name, _DATA) is not None
+
+
+@contextmanager
+def started_with(nodes: PatroniNodes, service: Service, changes: Mapping[str, Any]) -> Iterator[None]:
+    """Start a member with other settings. Afterwards it has its usual file, which its next start reads."""
+    settings = json.dumps({**json.loads(service.secrets[SETTINGS]), **changes}, indent=1)
+    nodes.runtime.stop(service.name)
+    nodes.hosts.write_files(replace(service, secrets={**service.secrets, SETTINGS: settings}))
+    try:
+        nodes.runtime.start(service)
+        yield
+    finally:
+        nodes.hosts.write_files(service)
