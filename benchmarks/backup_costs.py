@@ -11,7 +11,7 @@ from functools import partial
 
 from benchmarks.backup_sides import Barman
 from haop.backup.service import BackupService
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 

@@ -15,7 +15,7 @@ import psutil
 from benchmarks.timing import HAOP, succeeds
 from haop.backup.recovery import discard_unplaced
 from haop.backup.service import BackupService
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.postgres.binaries import installation
 from haop.runtimes.base import RESTORED
 from haop.system.progress import UNSEEN
@@ -29,7 +29,7 @@ import sys
 from pathlib import Path
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.progress import UNSEEN
 from haop.project import load
 Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), UNSEEN).beside(sys.argv[2], UNSEEN, "primary", "")

@@ -29,7 +29,7 @@ import psycopg
 
 from benchmarks.figures import record
 from benchmarks.timing import RUNS
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.postgres.connection import open_connection
 from haop.system.waiting import wait_until
 from tests import support

@@ -19,10 +19,10 @@ from typing import Any
 from benchmarks.gaps import conninfo, longest, running
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP
+from haop.cluster import Cluster
 from haop.drills.ledger import Ledger
 from haop.drills.workload import Workload
 from haop.engines.base import SETTLED_SECONDS
-from haop.operations.cluster import Cluster
 from haop.postgres import drilling
 from tests import support
 

@@ -11,10 +11,10 @@ from benchmarks.figures import record
 from benchmarks.pgbench import pgbench
 from benchmarks.pooler import await_ready, kill
 from benchmarks.timing import HAOP, RUNS, ratio, succeeds
+from haop.cluster import Cluster
+from haop.connect import dsn
 from haop.endpoint.addresses import address
 from haop.model.service import Endpoint
-from haop.operations import dsn
-from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.compose.test_adopt_in_place import Stack

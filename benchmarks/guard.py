@@ -15,7 +15,7 @@ import psutil
 from benchmarks.figures import record
 from benchmarks.haop_side import FAILOVER, MAJOR, RUNTIMES, HaopSide, haop_side
 from benchmarks.pgbench import pgbench
-from haop.control import guarding
+from haop.guard import process as guarding
 from tests import support
 
 T = TypeVar("T")

@@ -10,8 +10,8 @@ import statistics
 import sys
 import time
 
+from haop.cluster import Cluster
 from haop.engines.streaming import unconfirmed_standbys
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

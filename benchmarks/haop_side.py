@@ -13,9 +13,9 @@ import psutil
 from benchmarks.side import APPLICATION, Side
 from benchmarks.timing import HAOP
 from haop import __version__
+from haop.cluster import Cluster
 from haop.errors import CommandFailed, Refused
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.project import Project
 from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
@@ -142,7 +142,9 @@ def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
         HaopError: it did not come up.
     """
     name = f"shop-{os.getpid()}-bench"
-    wishes = Wishes(name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3))
+    wishes = InitOptions(
+        name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
+    )
     cluster = Cluster.of(initialise(folder / "shop", wishes).project)
     root = cluster.project.root
     try:

@@ -21,9 +21,9 @@ from typing import Any
 
 from benchmarks.figures import TABLES, record
 from benchmarks.timing import HAOP
+from haop.cluster import Cluster
 from haop.engines.base import SETTLED_SECONDS
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from tests import support

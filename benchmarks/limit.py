@@ -24,9 +24,9 @@ import psutil
 import psycopg
 
 from benchmarks.timing import HAOP, ratio, show
+from haop.cluster import Cluster
 from haop.engines.base import ignored
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.postgres.connection import Login, open_connection
 from haop.system.progress import UNSEEN
 from tests import support
@@ -42,7 +42,7 @@ def main(runs: int) -> None:
     again: list[float] = []
     lost = 0
     with support.folder() as folder:
-        wishes = Wishes(name="shop", runtime="local", database="shop", first_port=support.free_ports(2))
+        wishes = InitOptions(name="shop", runtime="local", database="shop", first_port=support.free_ports(2))
         made = Cluster.of(initialise(folder / "shop", wishes).project)
         with support.running(made) as cluster:
             for _ in range(runs):

@@ -23,10 +23,10 @@ import psutil
 from benchmarks.figures import record
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP, RUNS, succeeds
+from haop.cluster import Cluster
+from haop.connect import dsn
 from haop.errors import HaopError
 from haop.model.service import Endpoint
-from haop.operations import dsn
-from haop.operations.cluster import Cluster
 from haop.system.programs import spawn
 from haop.system.waiting import wait_until
 from tests import support

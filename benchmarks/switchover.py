@@ -20,13 +20,13 @@ from pathlib import Path
 
 from benchmarks.peer_repmgr import repmgr_cluster
 from benchmarks.timing import HAOP, ratio, show
+from haop.cluster import Cluster
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
 from haop.errors import Refused
 from haop.model.service import Endpoint
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.postgres import drilling, replication
 from haop.postgres.binaries import installation
 from haop.postgres.connection import Login, connected
@@ -70,7 +70,9 @@ def main(runs: int) -> None:
 
 def haop_side(root: Path, stack: ExitStack) -> Side:
     """A cluster of haop's with its defaults, on local processes."""
-    wishes = Wishes(name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2))
+    wishes = InitOptions(
+        name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2)
+    )
     cluster = stack.enter_context(support.running(Cluster.of(initialise(root, wishes).project)))
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
 

@@ -8,17 +8,16 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from haop.backup.config import Archive, Offsite
+from haop.cluster import Cluster
+from haop.endpoint.config import endpoints
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.monitoring.config import Monitoring
+from haop.operations.init import InitOptions, initialise
+from haop.pooler.config import Pooler
 from haop.project import Project, load
-from haop.sidecars.backup import Archive
-from haop.sidecars.endpoint import endpoints
-from haop.sidecars.monitoring import Monitoring
-from haop.sidecars.offsite import Offsite
-from haop.sidecars.pooler import Pooler
-from haop.sidecars.redis import Redis
+from haop.web.config import Redis
 
 ROOT = Path(__file__).parent.parent
 TEMPLATES = ROOT / "templates"
@@ -27,7 +26,7 @@ SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(
 
 def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
     """The files of `stack/` with every sidecar: on each runtime, of the oldest and newest version."""
-    project = initialise(folder / "shop", Wishes(runtime="compose")).project
+    project = initialise(folder / "shop", InitOptions(runtime="compose")).project
     with (project.root / ".env").open("a") as env:
         env.writelines(f"{key}=unused\n" for key in Offsite.keys)
     for runtime in ("local", "compose"):
@@ -45,7 +44,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes} | endpoints(ProxySpec()),
             )
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
-    project = initialise(folder / "spread", Wishes(runtime="hosts", engine="patroni")).project
+    project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:
         config.write('\n[backup]\nrepository = "/mnt/backups"\n')
     spread = Cluster.of(load(project.root))

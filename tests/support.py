@@ -15,17 +15,17 @@ import psycopg
 import pytest
 from psycopg.sql import Literal
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.engines.base import Promotion, ignored
 from haop.engines.streaming.engine import StreamingEngine
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import CommandFailed, DeadlineExceeded
+from haop.guard import process
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.operations.up import up
 from haop.postgres.binaries import installation, installations
 from haop.postgres.connection import Login, connected
@@ -139,7 +139,7 @@ def make_project(
     # Containers and networks have names that are the whole machine's; SEED would give two clusters the same number.
     name = "shop" if runtime == "local" else f"shop-{os.getpid()}-{next(_COUNT)}"
     first = free_ports(nodes, 11000, 500) if runtime == "hosts" else free_ports(nodes + 1)
-    wishes = Wishes(
+    wishes = InitOptions(
         name=name,
         nodes=nodes,
         postgres=postgres or (PATRONI_POSTGRES if runtime == "hosts" else None),
@@ -240,7 +240,7 @@ def running(cluster: Cluster) -> Iterator[Cluster]:
 
 def end(cluster: Cluster) -> None:
     """Kill every process of the cluster, its guard first; of containers, nothing is left."""
-    guarding.stop(cluster.project)
+    process.stop(cluster.project)
     crash(cluster)
     if cluster.project.spec.in_containers:
         cluster.runtime.down(volumes=True, say=lambda _: None)

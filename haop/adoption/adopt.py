@@ -10,17 +10,16 @@ from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
 
-from haop.adoption import override, passwords, plan, record
+from haop.adoption import container, override, plan, record
+from haop.adoption.container import Foreign, foreign
 from haop.adoption.record import Record
-from haop.docker import application
+from haop.adoption.types import Adoption, OldContainer
+from haop.cluster import Cluster
 from haop.docker.containers import Containers
-from haop.docker.foreign import Foreign, foreign
 from haop.errors import HaopError, Refused
-from haop.model.adoption import Adoption, OldContainer
 from haop.model.config.spec import node_image
 from haop.operations import render, status, up
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import write_project
+from haop.operations.init import write_project
 from haop.postgres import roles as scram
 from haop.postgres.queries import query
 from haop.project import guard_hold, load, locks
@@ -107,7 +106,7 @@ def _create(cluster: Cluster, progress: Progress) -> None:
 
 def _set_up_roles(cluster: Cluster, begun: Record, docker: Foreign, old: OldContainer, given: Sequence[str]) -> None:
     own, server = cluster.secrets, docker.ask(old, query("adopt"))
-    known = passwords.known(old, server, given)
+    known = plan.known_passwords(old, server, given)
     md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
     changes = {name: (False, known[name]) for name in md5}
     changes |= {account.name: (account.made, own.values[account.password_key]) for account in begun.accounts}
@@ -132,7 +131,7 @@ def _take_over(cluster: Cluster, begun: Record, docker: Foreign, progress: Progr
             docker.move(begun.container, node_image(spec), taken, spec.name)
         begun = begun.save(cluster.project.root, moved=True)
     with progress.step(f"start db1{f' and {lines.service}' if lines else ''}"), ThreadPoolExecutor(1) as pool:
-        service = pool.submit(application.start, lines.project, lines.service) if lines else None
+        service = pool.submit(container.start, lines.project, lines.service) if lines else None
         if is_first:  # later `haop up` decides: another node may be the primary by then
             cluster.runtime.start(cluster.services()["db1"])
         if service:

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.docker import application
+from haop.adoption import container
+from haop.adoption.types import OldContainer, OldServer, Override, Taken
 from haop.errors import HaopError
-from haop.model.adoption import OldContainer, OldServer, Override, Taken
 from haop.project import STATE, rendering
 from haop.system import state_file
 
@@ -112,7 +112,7 @@ def write(override: Override, volume: str) -> None:
 def _verify(override: Override, volume: str) -> None:
     hint = "update Docker Compose"
     try:
-        merged = application.service(override.project, override.service)
+        merged = container.service(override.project, override.service)
     except HaopError as error:
         raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
     if "io.haop.guest" not in merged.get("labels", {}):

@@ -1,23 +1,28 @@
 """The plan of `haop adopt`: reads the container, its server and its Compose project. Changes nothing."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
-from haop.adoption import override, passwords, problems, record, rules
+from haop.adoption import container, override, problems, record, rules
+from haop.adoption.container import foreign
 from haop.adoption.record import Record
-from haop.docker import application
+from haop.adoption.types import Adoption, OldContainer, OldServer, Remark, applicable
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
-from haop.docker.foreign import foreign
 from haop.errors import CommandFailed, Refused
-from haop.model.adoption import Adoption, OldContainer, OldServer, Remark, applicable
-from haop.operations.init_defaults import free_ports
-from haop.operations.initialise import check, name_from
+from haop.operations.init import check, free_ports, name_from
+from haop.postgres import roles
 from haop.postgres.queries import query
 from haop.project import CONFIG, rendering
 from haop.runtimes.local.processes import port_holder
+
+# In a URL, and in a connection string of libpq, JDBC or .NET.
+_INSIDE = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
+_FIELD = r"(?:\\.|[^:\\])*"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +63,7 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
         server = docker.ask(old, query("adopt"))
     check_version()
     config = _config(old) if in_place else {}
-    known = passwords.known(old, server, wishes.passwords)
+    known = known_passwords(old, server, wishes.passwords)
     reasons = problems.of_server(old, server, wishes.nodes, known)
     database = problems.application(old, server, wishes.database)
     if isinstance(database, Remark):
@@ -99,7 +104,7 @@ def _config(old: OldContainer) -> Mapping[str, Any]:
     assert old.project
     assert old.service
     try:
-        return application.service(old.project, old.service)
+        return container.service(old.project, old.service)
     except CommandFailed as error:
         hint = "set the variables that `docker compose config` needs in this shell"
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
@@ -160,4 +165,40 @@ def _begun(folder: Path, old: OldContainer) -> Record:
         raise Refused(f"{folder} is already a project", hint="choose a new folder: haop adopt NAME DIR")
     if found.id != old.id and not (found.override and found.container == old.name):
         raise Refused(f"{folder} belongs to the adopted {found.container}, not {old.name}", hint="choose a new folder")
+    return found
+
+
+def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[str, str]:
+    """By role, the password among those given and the variables of the Compose project that fits its hash."""
+    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *_of_variables(old))))]
+    needed = {old.login, "postgres", *(database.owner for database in server.databases)}
+    found = {}
+    for role in server.roles:
+        if role.login and role.verifier and (role.name in needed or role.verifier.startswith("md5")):
+            fitting = (each for each in candidates if roles.matches(role.verifier, role.name, each))
+            if password := next(fitting, None):
+                found[role.name] = password
+    return found
+
+
+def _of_variables(old: OldContainer) -> Iterator[str]:
+    for value in old.variables:
+        yield value
+        for inside in (found[1] for pattern in _INSIDE if (found := pattern.search(value))):
+            yield from (inside, unquote(inside))
+
+
+def read(passfile: Path) -> tuple[str, ...]:
+    """The passwords in a file like libpq's `.pgpass`.
+
+    Raises:
+        Refused: it cannot be read, or has none.
+    """
+    try:
+        lines = passfile.read_text(encoding="utf-8-sig").splitlines()
+    except (OSError, UnicodeDecodeError) as error:
+        raise Refused(f"cannot read {passfile}: {getattr(error, 'strerror', None) or 'not valid UTF-8'}") from error
+    entries = (re.fullmatch(rf"(?!#)(?:{_FIELD}:){{4}}(.+)", line) for line in lines)
+    if not (found := tuple(re.sub(r"\\(.)", r"\1", entry[1]) for entry in entries if entry)):
+        raise Refused(f"{passfile} has no password", hint="write a line for each role: *:*:*:ROLE:PASSWORD")
     return found

@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Self
 
+from haop.adoption.types import Account, Adoption, ComposeProject, Override, Taken
 from haop.errors import Refused
-from haop.model.adoption import Account, Adoption, ComposeProject, Override, Taken
 from haop.project import STATE
 from haop.system import state_file
 

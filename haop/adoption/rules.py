@@ -1,20 +1,12 @@
 """How an existing database becomes a cluster: roles, passwords and settings. Pure."""
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
-from haop.adoption import remarks
-from haop.model.adoption import (
-    Account,
-    Adoption,
-    OldContainer,
-    OldDatabase,
-    OldServer,
-    Taken,
-)
+from haop.adoption.types import Account, Adoption, OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.parameters import OWN_PARAMETERS
 from haop.model.config.sections import ComposeSpec
@@ -27,6 +19,14 @@ _HAOP_ROLES = {"REPLICATION_USER": "replicator", "REWIND_USER": "rewinder", "MON
 # Values that python-dotenv and Compose both read from .env, between single quotes.
 _VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
 _KEYS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
+
+_UNSAFE = {
+    "fsync": "a power failure can destroy the data",
+    "full_page_writes": "pg_rewind does not work",
+    "synchronous_commit": "acknowledged commits can be lost",
+}
+# Mounts that are read only when a database is initialised, or whose settings are carried over.
+_UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,10 +82,10 @@ def decide(
         environment=_haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known},
         accounts=tuple(accounts.values()),
         remarks=(
-            *remarks.of_access(server, spec, database, known),
-            *(remarks.of_service if wanted.in_place else remarks.of_place)(old, server, spec),
-            *remarks.of_container(old, spec),
-            *remarks.of_data(server, spec, dropped),
+            *of_access(server, spec, database, known),
+            *(of_service if wanted.in_place else of_place)(old, server, spec),
+            *of_container(old, spec),
+            *of_data(server, spec, dropped),
         ),
     )
 
@@ -179,3 +179,205 @@ def replaced(text: str, values: Mapping[str, str]) -> str:
         written = value if re.fullmatch(r"[A-Za-z0-9_-]+", value) else f"'{escaped}'"
         lines.append(f"{key}={written}\n" if key in values else line)
     return "".join(lines)
+
+
+def of_access(server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]) -> list[Remark]:
+    """Roles and passwords; `known` are the roles whose passwords haop has."""
+    owner, postgres = server.role(spec.owner), server.role("postgres")
+    md5 = [role.name for role in server.roles if role.name in known and (role.verifier or "").startswith("md5")]
+    return applicable(
+        (
+            spec.owner in known,
+            "password-kept",
+            f"applications that log in as {spec.owner} keep its password, which haop writes to .env",
+            None,
+        ),
+        (
+            bool(md5),
+            "md5-converted",
+            f"the MD5 passwords of {', '.join(md5)} stay the same, and are stored as SCRAM",
+            "a driver from before 2018 may not know SCRAM",
+        ),
+        (
+            bool(owner) and spec.owner != database.owner,
+            "other-owner",
+            f"haop psql and haop dsn use {spec.owner}; {database.owner}, which owns {database.name}, stays as it is",
+            f"if they are to use {database.owner}, name its password with --passfile",
+        ),
+        (
+            not owner,
+            "new-owner",
+            f"haop creates the role {spec.owner}, which owns nothing: {database.owner} still owns the database",
+            f"applications keep logging in as {database.owner}; before they use {spec.owner}, GRANT it what they need",
+        ),
+        (
+            bool(owner) and spec.owner not in known,
+            "new-password",
+            f"{spec.owner} gets a new password: the current one is unknown, or cannot be written to .env",
+            "set DATABASE_PASSWORD of .env in the applications",
+        ),
+        (
+            bool(owner and owner.superuser),
+            "superuser-owner",
+            f"{spec.owner} is a superuser and remains one",
+            "use a role with fewer rights for the application",
+        ),
+        (not postgres, "postgres-made", "haop creates a superuser postgres for itself", None),
+        (
+            bool(postgres) and "postgres" not in known and spec.owner != "postgres",
+            "postgres-password",
+            "the superuser postgres gets a new password: POSTGRES_PASSWORD in .env",
+            None,
+        ),
+        (
+            bool(server.rules),
+            "hba",
+            f"its pg_hba.conf is no longer used; it has: {'; '.join(server.rules)}",
+            "a haop cluster accepts logins from all of its networks, only with scram-sha-256 passwords",
+        ),
+        (
+            server.tls,
+            "tls",
+            "its certificate is replaced by one of the cluster's own certificate authority",
+            "in clients that verify it, set sslrootcert=.haop/tls/ca.crt",
+        ),
+    )
+
+
+def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+    """Changes of its address, and the old Compose project."""
+    address, published = old.published.get(server.port, ("", 0))
+    port = spec.nodes[0].port
+    return applicable(
+        (
+            bool(published) and address not in {"127.0.0.1", "::1"},
+            "port",
+            f"port {published}, now published on {address or 'every address'}, will be published on 127.0.0.1 only",
+            "for clients on other machines, set port, listen and allow under [endpoint] in haop.toml",
+        ),
+        (
+            bool(published) and published != port,
+            "port-changed",
+            f"clients must use port {port} instead of {published}",
+            None,
+        ),
+        (
+            bool(old.neighbours),
+            "network",
+            f"{', '.join(old.neighbours)} can no longer reach it as {old.service or old.name}:{server.port}",
+            f"connect them to network {spec.name}, where db:5432 leads to the primary",
+        ),
+        (
+            bool(old.dumpers),
+            "dumps",
+            f"{', '.join(old.dumpers)} seems to back it up, and can no longer reach it as {old.service or old.name}",
+            "connect it to the new address and check its next dump; or use haop's own backups: [backup] in haop.toml",
+        ),
+        (
+            bool(old.stack),
+            "old-stack",
+            f"the Compose project {old.stack} still declares it: `down --volumes` there deletes the volume if unused",
+            f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
+        ),
+    )
+
+
+def of_service(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+    """What stays of its address, and what changes in the Compose project, in an adoption in place."""
+    assert spec.endpoint
+    others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
+    return applicable(
+        (
+            old.is_public,
+            "port-public",
+            "its port stays published to other machines, past the host's firewall; it admits "
+            + (", ".join(spec.endpoint.allow) or "only its own networks"),
+            "if they do not need it, write 127.0.0.1: before the port in your Compose file",
+        ),
+        (
+            bool(others),
+            "exec-password",
+            f"in `docker compose exec {old.service}`, psql asks for the password of {', '.join(others)}",
+            None,
+        ),
+        (
+            True,
+            "secrets-folder",
+            f"the folder {spec.name} gets passwords and keys",
+            "keep it out of images (.dockerignore), and out of containers that mount this folder",
+        ),
+        (
+            True,
+            "service-settings",
+            f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how PostgreSQL runs",
+            "change haop.toml, then: haop up",
+        ),
+    )
+
+
+def of_container(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
+    """Settings of the container that the nodes do not get."""
+    elsewhere = [m.at for m in old.mounts if m.source not in spec.adopted.values() and not m.at.startswith(_UNUSED)]
+    return applicable(
+        (
+            bool(old.limits),
+            "limits",
+            f"it has {old.limits}; the nodes get other limits",
+            "set memory, cpus and shm_size under [compose] in haop.toml, then haop up --yes",
+        ),
+        (
+            bool(elsewhere),
+            "mounts",
+            f"the nodes do not get its other mounts: {', '.join(elsewhere)}",
+            "check whether archive_command or another setting needs them",
+        ),
+        (
+            spec.parameters.get("archive_mode", "off") != "off",
+            "archiving",
+            "archive_command is carried over: if it fails in the new containers, WAL fills the disk",
+            "check that it works there: SELECT * FROM pg_stat_archiver",
+        ),
+        (
+            any(mount.anonymous for mount in old.mounts),
+            "anonymous-volume",
+            "its volume is anonymous: `docker rm -v` or `docker volume prune` deletes it while the cluster is down",
+            "do not run these commands",
+        ),
+    )
+
+
+def of_data(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> list[Remark]:
+    """Databases and settings; `dropped` settings are not carried over."""
+    others = [name for name in server.names if name not in {"postgres", spec.database}]
+    outdated = [database.name for database in server.databases if not database.sorts_alike]
+    unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
+    return applicable(
+        (
+            bool(others),
+            "other-databases",
+            f"these databases are replicated too, and otherwise unchanged: {', '.join(others)}",
+            None,
+        ),
+        (
+            not server.checksums,
+            "checksums-off",
+            "it has no data checksums: disk damage goes unnoticed; haop sets wal_log_hints, which pg_rewind needs then",
+            "to enable them: haop down, then pg_checksums --enable on every node's data directory",
+        ),
+        (
+            bool(outdated),
+            "collation",
+            f"the collation version differs from the image's, so indexes may be wrong: {', '.join(outdated)}",
+            "REINDEX DATABASE ..., then ALTER DATABASE ... REFRESH COLLATION VERSION",
+        ),
+        *(
+            (True, "unsafe", f"{name} = off is carried over: {_UNSAFE[name]}", "remove it from haop.toml")
+            for name in unsafe
+        ),
+        (
+            bool(dropped),
+            "settings-left",
+            f"settings not carried over, because haop sets them itself: {', '.join(dropped)}",
+            None,
+        ),
+    )

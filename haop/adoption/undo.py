@@ -5,16 +5,15 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import override
+from haop.adoption import container, override
+from haop.adoption.container import Foreign, foreign
 from haop.adoption.record import Record
-from haop.docker import application
-from haop.docker.foreign import Foreign, foreign
+from haop.adoption.types import OldContainer, OldServer, Taken
+from haop.cluster import Cluster
 from haop.engines.base import ignored
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.model.adoption import OldContainer, OldServer, Taken
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
-from haop.operations.cluster import Cluster
 from haop.postgres.queries import query
 from haop.postgres.roles import READER
 from haop.project.audit import audited
@@ -114,7 +113,7 @@ def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
         override.remove(lines)
         files = [file for file in lines.project.files if Path(file).exists()]
         try:
-            application.start(replace(lines.project, files=files), lines.service)
+            container.start(replace(lines.project, files=files), lines.service)
         except CommandFailed as error:
             raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
     else:

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import groupby
 
-from haop.backup.history import History
-from haop.backup.repository import Backup, Repository, local_time
+from haop.backup.repository import Backup, History, Repository, local_time
 from haop.errors import Refused
 from haop.model.lsn import Lsn
 

@@ -6,22 +6,19 @@ from dataclasses import replace
 
 from haop.backup import choice, repository
 from haop.backup.choice import Stretch
-from haop.backup.history import History
-from haop.backup.lines import Line
-from haop.backup.offsite import OffsiteStore
-from haop.backup.repository import Backup, Health, Repository
-from haop.backup.service import BackupService, started
+from haop.backup.config import Archive, Offsite
+from haop.backup.lineage import Line
+from haop.backup.repository import Backup, Health, History, Repository
+from haop.backup.service import BackupService, OffsiteStore, started
+from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project.audit import audited
-from haop.sidecars.backup import Archive
-from haop.sidecars.offsite import Offsite
 from haop.system.progress import Progress
 
 

@@ -11,19 +11,16 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
-from haop.backup.from_backup import note_of_new_cluster
-from haop.backup.offsite import OffsiteStore
-from haop.backup.origin import Origin, Request
+from haop.backup.config import Archive, Offsite
+from haop.backup.from_backup import Origin, Request, note_of_new_cluster
 from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
-from haop.backup.service import BackupService
+from haop.backup.service import BackupService, OffsiteStore
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.operations import down, initialise, render
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes
+from haop.operations import down, init, render
+from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, Project, rendering
-from haop.sidecars.backup import Archive
-from haop.sidecars.offsite import Offsite
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import UNSEEN, Progress
 
@@ -31,7 +28,7 @@ _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production
 
 
 def create(
-    source: Cluster, folder: Path, wishes: Wishes, request: Request, progress: Progress, *, offsite: bool
+    source: Cluster, folder: Path, wishes: InitOptions, request: Request, progress: Progress, *, offsite: bool
 ) -> tuple[Cluster, Recovery]:
     """Write the project, and give its first node the restored data; `haop up` then starts it.
 
@@ -70,13 +67,13 @@ def create(
 
 
 @contextmanager
-def _new_project(source: Cluster, folder: Path, wishes: Wishes) -> Iterator[Cluster]:
+def _new_project(source: Cluster, folder: Path, wishes: InitOptions) -> Iterator[Cluster]:
     folder, existed = folder.resolve(), folder.exists()
     if existed and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is not an empty folder", hint="name a new one; haop does not overwrite files")
     if source.project.root in folder.parents:
         raise Refused(f"{folder} is inside the project", hint="name a folder beside it, such as ../staging")
-    cluster = Cluster.of(initialise.write_project(folder, _files(source, folder, wishes)))
+    cluster = Cluster.of(init.write_project(folder, _files(source, folder, wishes)))
     try:
         yield cluster
     except BaseException:
@@ -88,11 +85,11 @@ def _new_project(source: Cluster, folder: Path, wishes: Wishes) -> Iterator[Clus
         raise
 
 
-def _files(source: Cluster, folder: Path, wishes: Wishes) -> dict[str, str]:
+def _files(source: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]:
     """Those of `haop init`, with what the data need of the source: version, image, database, roles, settings."""
     old = source.project.spec
     wishes = replace(wishes, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
-    spec = initialise.specification(folder, wishes, "compose" if old.in_containers else "local")
+    spec = init.specification(folder, wishes, "compose" if old.in_containers else "local")
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}

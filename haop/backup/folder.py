@@ -4,12 +4,12 @@ import shlex
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
+from haop.backup.config import Archive
+from haop.cluster import Cluster
 from haop.errors import HostSilent, Refused
 from haop.model.config.sections import layout
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import KeepsData
-from haop.sidecars.backup import Archive
 
 _MARK = "system_identifier"  # see backup.sh
 _FETCHING = "fetching"  # see offsite.sh

@@ -1,24 +1,202 @@
 """`haop up --from-backup`: a cluster that has lost all its data begins again with its backups."""
 
 import secrets
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
 
-from haop.backup import folder, history
-from haop.backup.offsite import OffsiteStore
-from haop.backup.origin import Origin, Request
+from haop.backup import choice, folder, lineage, repository
+from haop.backup.choice import Target
+from haop.backup.config import Archive, Offsite
+from haop.backup.lineage import Line
 from haop.backup.recovery import Recovery
+from haop.backup.repository import Backup, History, Repository, local_time
 from haop.backup.restore import home, require_hosts, restorable
-from haop.backup.service import BackupService
+from haop.backup.service import BackupService, OffsiteStore
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.lsn import Lsn
+from haop.model.server import Fork
 from haop.model.service import State
 from haop.operations import render
-from haop.operations.cluster import Cluster
 from haop.project.audit import audited
-from haop.sidecars.backup import Archive
-from haop.sidecars.offsite import Offsite
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+
+_LAST_SEGMENTS = 8  # in which the last commit of a line is looked for
+_TIMELINE = "timeline-"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """What an operator wants a new cluster to begin with."""
+
+    target: Target
+    accept_loss: bool = False
+    line: str | None = None
+    ask: Callable[[Sequence[Line]], Line]  # which of several is meant
+    confirm: Callable[[str], bool]  # whether to go on although commits may be missing
+
+
+class Origin:
+    """The backups that a new cluster begins with."""
+
+    def __init__(self, service: BackupService, store: OffsiteStore | None, progress: Progress) -> None:
+        """With a store, the repository of the service is empty, and gets what is needed."""
+        self._service, self._store, self._progress = service, store, progress
+        self._line: Line | None = None
+        self._fetched: str | None = None  # the first segment
+
+    def recovery(self, request: Request) -> Recovery:
+        """Choose line and backup.
+
+        Raises:
+            Refused: the target cannot be reached, or it is not clear which line is meant.
+        """
+        with self._progress.step("list the offsite store" if self._store else "read the repository"):
+            found = self._store.lines() if self._store else self._local_lines()
+        if not found:
+            hint = (
+                "check [offsite] in haop.toml and OFFSITE_PASSWORD in .env; if the backups were deleted, the key needs "
+                "the right to list and read versions"
+            )
+            raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
+        self._line = line = self._choose(found, request)
+        try:
+            made = self._recover(line.repository, request)
+            if request.line is None and (rivals := self._rival_timelines(made)):
+                made = self._recover(request.ask(rivals).repository, request)
+            _ask_if_in_doubt(made, request)
+            made.require_target()
+        except Refused as error:
+            if others := [str(each) for each in found if each.name != line.name]:
+                error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
+            raise
+        if line.born and request.line is None and len(lineage.living(found)) == 1:
+            made.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
+        return made
+
+    def fetch_rest(self) -> str | None:
+        """Bring the other backups and the older WAL from the store, once the cluster runs; why that failed."""
+        if self._store and self._line and self._fetched:
+            try:
+                with self._progress.step("the cluster is running; fetch the other backups from the offsite store"):
+                    self._store.fetch_rest(self._line, self._fetched)
+            except HaopError as error:
+                return f"the other backups were not fetched from the offsite store: {error.message}"
+        return None
+
+    def _local_lines(self) -> Sequence[Line]:
+        own = self._service.read(alone=True)
+        found = [Line(name=lineage.ORIGINAL, repository=own)]
+        for writer in own.health.displaced:
+            other = self._service.displaced(writer).read(alone=True)
+            found.append(Line(name=writer, repository=other, born=other.restores[-1].at if other.restores else None))
+        return found
+
+    def _choose(self, found: Sequence[Line], request: Request) -> Line:
+        if request.line and request.line.removeprefix(_TIMELINE).isdecimal():
+            timeline = int(request.line.removeprefix(_TIMELINE))
+            if timeline in {1, *found[0].repository.histories}:
+                return replace(found[0], repository=_along(found[0].repository, timeline))
+        if request.line:
+            line = next((each for each in found if each.name == request.line), None)
+            if line is None:
+                raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
+        elif len(possible := lineage.living(found) if self._store else found) > 1:
+            with self._progress.step("read the last commit of each line"):
+                possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
+            line = request.ask(possible)
+        else:
+            (line,) = possible
+        if not self._store and line.name != lineage.ORIGINAL:
+            hint = (
+                "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
+                "running, and repeat the command there without --line"
+            )
+            raise Refused(f"the line {line.name} has a repository of its own: {line.repository.place}", hint=hint)
+        return line
+
+    def _last_commit_of(self, line: Line) -> datetime | None:
+        content, history = line.repository, line.repository.history
+        first = next(iter(content.numbers(history)[-_LAST_SEGMENTS:]), 0)
+        service = self._service
+        if self._store:
+            self._store.fetch(line, content.name(content.highest, first))
+        elif line.name != lineage.ORIGINAL:
+            service = service.displaced(line.name)
+        return _last_commit(service, content, history, first)
+
+    def _recover(self, content: Repository, request: Request) -> Recovery:
+        def fetch(backup: Backup) -> None:
+            self._fetch(content.name(backup.timeline, content.number(backup.start)), content.chain(backup))
+
+        with self._progress.step("fetch a backup, and read its WAL" if self._store else "read the WAL"):
+            return Recovery(self._service, content, request.target, accept_loss=request.accept_loss, fetch=fetch)
+
+    def _fetch(self, segment: str, backups: Sequence[str] = ()) -> None:
+        if self._store and self._line:
+            self._store.fetch(self._line, segment, backups)
+            first = self._fetched or segment
+            self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
+
+    def _rival_timelines(self, made: Recovery) -> Sequence[Line]:
+        """In format 2, a restored cluster wrote to the store of the original, which may have gone on beside it."""
+        content, history = made.repository, made.route.history
+        if history != content.history or made.route.lsn:
+            return ()
+        found, born = [], None
+        for fork in history.forks:
+            if made.choice.end < fork.at or not (began := _outlived(content, fork)):
+                continue
+            first = content.number(fork.at)
+            self._fetch(content.name(fork.timeline, first))
+            commit = _last_commit(self._service, content, content.history_of(fork.timeline), first)
+            # Both have lived at once if the new timeline has a transaction before the last commit of the old one.
+            if commit and self._service.scan(choice.stretch(content, history, fork.at).arguments(commit)).stop:
+                along, born = _along(content, fork.timeline), began
+                found.append(Line(name=f"{_TIMELINE}{fork.timeline}", repository=along, commit=commit))
+        if not found:
+            return ()
+        commit = _last_commit(self._service, content, history, content.number(history.forks[-1].at))
+        return [*found, Line(name=f"{_TIMELINE}{history.timeline}", repository=content, born=born, commit=commit)]
+
+
+def _outlived(content: Repository, fork: Fork) -> datetime | None:
+    """When the next timeline was first written, if the one before was written after that; unless a restore left it."""
+    own = [each for (timeline, _), each in sorted(content.segments.items()) if timeline == fork.timeline]
+    later = [each.written for (timeline, _), each in content.segments.items() if timeline > fork.timeline]
+    if not own or not later or own[-1].aside or any(each.left == fork.timeline for each in content.restores):
+        return None
+    return min(later) if own[-1].written >= min(later) else None
+
+
+def _ask_if_in_doubt(made: Recovery, request: Request) -> None:
+    """If commits before the target time may be missing, and nothing shows that any is. No data are replaced here."""
+    chosen, (_, until) = made.choice, made.repository.last_segment
+    if made.accept_loss or not made.route.time:
+        return
+    if chosen.missing:
+        doubt = (
+            f"{chosen.missing}. The WAL after that has no commit before the target; if that part has one, it is lost."
+        )
+        made.accept_loss = made.may_lack_nothing() and request.confirm(f"{doubt} Before it: {chosen.reached}.")
+    elif chosen.open_ended and made.route.history == made.repository.history and until and until < made.route.time:
+        made.choice = replace(chosen, missing=f"nothing was archived after {local_time(until)}")
+        made.accept_loss = request.confirm(f"{made.choice.missing}, which is before the target: {chosen.reached}.")
+
+
+def _along(content: Repository, timeline: int) -> Repository:
+    """The repository without the timelines after that one."""
+    restores = tuple(each for each in content.restores if each.left < timeline)
+    return replace(content, timeline=timeline, restores=restores, health=replace(content.health, received=None))
+
+
+def _last_commit(service: BackupService, content: Repository, history: History, first: int) -> datetime | None:
+    """Of the WAL from that segment on."""
+    wal = choice.stretch(content, history, Lsn(first * content.segment_bytes))
+    return service.scan(wal.arguments()).commit
 
 
 def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recovery, Origin]:
@@ -58,7 +236,7 @@ def note_of_new_cluster(recovery: Recovery) -> str:
     """For its history file: it is another writer than the cluster that it was restored from."""
     end, _ = recovery.repository.last_segment
     writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
-    return history.note(recovery.repository.history, end, writer)
+    return repository.note(recovery.repository.history, end, writer)
 
 
 def _require_empty(cluster: Cluster) -> None:

@@ -8,12 +8,12 @@ from typing import Self
 
 from haop.backup import choice
 from haop.backup.choice import Choice, Target
+from haop.backup.config import Archive
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, explained
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
-from haop.sidecars.backup import Archive
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress

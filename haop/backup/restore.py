@@ -6,19 +6,19 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from haop.backup import history
+from haop.backup import repository
 from haop.backup.choice import Target
+from haop.backup.config import Archive
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import State
 from haop.operations import status, up
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.runtimes.base import KeepsData
-from haop.sidecars.backup import Archive
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -109,7 +109,7 @@ class Restoring:
             highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
             recovery.repository = replace(recovery.repository, highest=highest)
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
-            recovery.beside(node, progress, "primary", history.note(before, end, before.writer))
+            recovery.beside(node, progress, "primary", repository.note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
             with guard_hold.hold(cluster.project, "restore"):
                 primary = cluster.engine.observe().primary

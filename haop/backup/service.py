@@ -6,15 +6,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Self
 
-from haop.backup import repository
+from haop.backup import lineage, repository
 from haop.backup.choice import Scan
+from haop.backup.config import Archive, Offsite
+from haop.backup.lineage import Line
 from haop.backup.repository import Repository
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import Service, State
 from haop.operations import render
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Repeatable
-from haop.sidecars.backup import Archive
 from haop.system.progress import UNSEEN
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # what follows the last of these
@@ -127,3 +128,46 @@ def explained() -> Iterator[None]:
         if not before:
             raise
         raise HaopError(reason, hint=error.hint) from error
+
+
+@dataclass(frozen=True, slots=True)
+class OffsiteStore:
+    """The store that `haop.toml` names; its service has to run."""
+
+    cluster: Cluster
+    service: Service
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> Self:
+        """That of a cluster.
+
+        Raises:
+            Refused: it has none.
+        """
+        if Offsite.name not in cluster.project.spec.sidecars:
+            raise Refused("this cluster has no offsite store", hint="see [offsite] in haop.toml")
+        return cls(cluster, cluster.services()[Offsite.name])
+
+    def lines(self) -> Sequence[Line]:
+        """What is there, also what was deleted from a bucket with versions.
+
+        Raises:
+            HaopError: the store cannot be read.
+        """
+        return lineage.parse(self._run("list").splitlines())
+
+    def fetch(self, line: Line, segment: str, backups: Sequence[str] = ()) -> None:
+        """Copy backups and the WAL from a segment on into the repository, which loses what it has of another line."""
+        self._run("fetch", line.name, segment, *backups)
+
+    def fetch_rest(self, line: Line, segment: str) -> None:
+        """Copy the other backups, and the WAL before that segment."""
+        self._run("fetch_rest", line.name, segment)
+
+    def discard(self) -> None:
+        """Empty a repository that was being fetched."""
+        self._run("discard")
+
+    def _run(self, *arguments: str) -> str:
+        with explained():
+            return scripts(self.cluster).run_script(self.service, *arguments)

@@ -1,26 +1,153 @@
 """`haop restore --table` and `--schema`: tables as they were, beside those of today."""
 
-from collections.abc import Mapping, Sequence
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, replace
 
-from haop.backup.move_back import MoveBack, move_back, quoted
+from haop.backup import table_import, table_manifest
 from haop.backup.recovery import Recovery
+from haop.backup.table_import import Loader
+from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Names, Printed
+from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import session
 from haop.model.service import Endpoint
 from haop.model.sync_standby_names import ARCHIVE
-from haop.operations.cluster import Cluster
-from haop.postgres import filling, live_objects, loading_role
 from haop.postgres.connection import Login, connected
-from haop.postgres.loading_role import Loader
-from haop.postgres.manifest import Item, Manifest
-from haop.postgres.printed import Printed
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+_NAME_BYTES = 63
+
 _CATALOG_SECONDS = 120.0
+
+
+@dataclass(frozen=True, slots=True)
+class MoveBack:
+    """How to move back what is gone; if nothing is, all that was asked for."""
+
+    subjects: Sequence[Item]  # those that were asked for
+    statements: Sequence[str]
+    renamed: Sequence[str]  # in words; their names belong to other objects today
+    stuck: Sequence[str]  # operators whose names are taken: they cannot be renamed
+
+
+def move_back(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> MoveBack:
+    """Each subject moves with its parts and all that it needs: DROP SCHEMA ... CASCADE would take those from it."""
+    needed: dict[int, list[int]] = defaultdict(list)
+    for unit, other in needs:
+        needed[unit].append(other)
+    homes = {(each.schema, each.name): (each.home, each.name) for each in objects if _is_type(each)}
+    asked = [each for each in objects if each.whole and each.asked]
+    there = {each.key for each in asked if names.has(each.kind, each.home, each.name, _arguments(each, homes))}
+    kept = there & {each.key for each in asked if each.kind in RELATIONS}
+    # A view on the copy of a table that is still there would show the past for ever.
+    gone = [
+        each
+        for each in asked
+        if each.key not in there and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
+    ]
+    subjects = gone or asked
+    units = _closure([each.unit for each in (*subjects, *(each for each in objects if not each.asked))], needed)
+    moving = [each for each in objects if each.unit in units]
+    return _Mover(names, owner, replaced=set() if gone else there).run(subjects, moving)
+
+
+def quoted(name: str, keywords: Collection[str] = ()) -> str:
+    r"""A name as SQL needs it, on one line.
+
+    >>> print(quoted("orders"), quoted("user", {"user"}), quoted('a"b'), quoted("a\nb"))
+    orders "user" "a""b" U&"a\+00000Ab"
+    """
+    if re.fullmatch("[a-z_][a-z0-9_]*", name) and name not in keywords:
+        return name
+    doubled = name.replace('"', '""')
+    if name.isprintable():
+        return f'"{doubled}"'
+    return 'U&"{}"'.format("".join(c if c.isprintable() and c != "\\" else f"\\+{ord(c):06X}" for c in doubled))
+
+
+class _Mover:
+    """Writes the statements, and knows where each type is by then."""
+
+    def __init__(self, names: Names, owner: str, *, replaced: Collection[int]) -> None:
+        self._names = names
+        self._owner = owner
+        self._replaced = replaced  # units whose namesakes the operator drops first
+        self._schemas = set(names.schemas)
+        self._types: dict[tuple[str, str], tuple[str, str]] = {}
+        self._statements: list[str] = []
+        self._renamed: list[str] = []
+        self._stuck: list[str] = []
+
+    def run(self, subjects: Sequence[Item], moving: Sequence[Item]) -> MoveBack:
+        """Indexes and sequences get free names before their table moves; signatures name types that have moved."""
+        for each in sorted(moving, key=lambda each: (not each.follows, not _is_type(each), each.kind != "TABLE")):
+            self._move(each)
+        tables = [each for each in moving if each.kind == "TABLE"]
+        if tables and not self._statements[0].startswith("ALTER TABLE"):
+            # Scripts find the line by its first words. This statement changes nothing.
+            table = self._name(tables[0].schema, tables[0].name)
+            self._statements.insert(0, f"ALTER TABLE {table} OWNER TO {self._name(self._owner)};")
+        return MoveBack(subjects, self._statements, self._renamed, self._stuck)
+
+    def _move(self, item: Item) -> None:
+        name = item.name
+        if item.unit not in self._replaced and self._names.has(
+            item.kind, item.home, name, _arguments(item, self._types)
+        ):
+            if item.kind == "OPERATOR":
+                self._stuck.append(f"{item.schema}.{name}")
+                return
+            name = _with_suffix(name, f"_{item.schema.removeprefix('restored_')}", item.key)
+            self._statements.append(f"ALTER {self._object(item, item.name)} RENAME TO {self._name(name)};")
+            self._renamed.append(f"{item.home}.{item.name} as {name}")
+        if item.follows:
+            return
+        if item.home not in self._schemas:
+            self._schemas.add(item.home)
+            home, owner = self._name(item.home), self._name(self._owner)
+            self._statements.append(f"CREATE SCHEMA IF NOT EXISTS {home} AUTHORIZATION {owner};")
+        self._statements.append(f"ALTER {self._object(item, name)} SET SCHEMA {self._name(item.home)};")
+        if _is_type(item):
+            self._types[item.schema, item.name] = item.home, name
+
+    def _object(self, item: Item, name: str) -> str:
+        types = [self._name(each.schema, each.name) + "[]" * each.array for each in _arguments(item, self._types)]
+        if item.kind == "OPERATOR":
+            return f"OPERATOR {item.schema}.{name} ({', '.join(['NONE', *types][-2:])})"
+        signature = f"({', '.join(types)})" if item.kind == "ROUTINE" else ""
+        return f"{item.kind} {self._name(item.schema, name)}{signature}"
+
+    def _name(self, *parts: str) -> str:
+        return ".".join(quoted(part, self._names.keywords) for part in parts)
+
+
+def _is_type(item: Item) -> bool:
+    return item.kind in {"TYPE", *RELATIONS}
+
+
+def _arguments(item: Item, moved: Mapping[tuple[str, str], tuple[str, str]]) -> tuple[Argument, ...]:
+    return tuple(Argument(*moved.get((schema, name), (schema, name)), array) for schema, name, array in item.arguments)
+
+
+def _closure(units: Iterable[int], needed: Mapping[int, Sequence[int]]) -> set[int]:
+    found, waiting = set[int](), list(units)
+    while waiting:
+        if (unit := waiting.pop()) not in found:
+            found.add(unit)
+            waiting += needed.get(unit, ())
+    return found
+
+
+def _with_suffix(name: str, suffix: str, key: int) -> str:
+    """A long name is cut, and gets the object's OID: others may begin alike."""
+    if len(f"{name}{suffix}".encode()) > _NAME_BYTES:
+        suffix = f"_{key % 2**32}{suffix}"
+    return name.encode()[: _NAME_BYTES - len(suffix)].decode(errors="ignore") + suffix
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +185,8 @@ def destination(cluster: Cluster, wish: Wish) -> Endpoint:
     if cluster.project.spec.sync_strict and not primary.server.confirming - {ARCHIVE}:
         raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
     with connected(primary.endpoint, cluster.accounts.admin) as link:
-        if not live_objects.has_database(link, wish.database):
-            name = quoted(wish.database, live_objects.names(link, []).keywords)
+        if not table_manifest.has_database(link, wish.database):
+            name = quoted(wish.database, table_manifest.names(link, []).keywords)
             hint = f"create it in haop psql --superuser -d postgres: CREATE DATABASE {name} OWNER <its owner>;"
             raise Refused(f"the cluster has no database {name} to restore into", hint=hint)
     return primary.endpoint
@@ -77,9 +204,9 @@ def execute(cluster: Cluster, recovery: Recovery, wish: Wish, progress: Progress
     place, admin = destination(cluster, wish), replace(cluster.accounts.admin, database=wish.database)
     application = replace(cluster.accounts.application, session=session.own(cluster.project.spec.postgres))
     with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
-        as_application = wish.database == application.database and not loading_role.roles(link).get(application.user)
+        as_application = wish.database == application.database and not table_import.roles(link).get(application.user)
         asked = [*wish.tables, *((schema, None) for schema in wish.schemas)]
-        request = live_objects.request(link, asked, application.user if as_application else admin.user)
+        request = table_manifest.request(link, asked, application.user if as_application else admin.user)
     with (
         audited(cluster.project, "restore table") as outcome,
         progress.step(f"recover {wish}: {recovery.route.title}") as say,
@@ -89,9 +216,9 @@ def execute(cluster: Cluster, recovery: Recovery, wish: Wish, progress: Progress
         with (
             nullcontext(Loader(application, application.user))
             if as_application
-            else loading_role.temporary(place, admin, printed.manifest, application.session)
+            else table_import.temporary(place, admin, printed.manifest, application.session)
         ) as loader:
-            rows = filling.fill(place, loader, printed)
+            rows = table_import.fill(place, loader, printed)
         restored = _completed(place, admin, printed.manifest, rows, loader.owner)
         outcome.detail = f"{wish} of {wish.database} into {new}, {sum(rows.values())} rows"
     return restored
@@ -101,15 +228,15 @@ def _completed(place: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[
     """Make the objects ready to be moved back, and sum up."""
     try:
         with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
-            loading_role.give_constructors(link, manifest)
-            names = live_objects.names(link, {each.home for each in manifest.objects})
+            table_import.give_constructors(link, manifest)
+            names = table_manifest.names(link, {each.home for each in manifest.objects})
     except HaopError as error:
         hint = f"DROP SCHEMA {', '.join(manifest.schemas)} CASCADE; then restore again"
         raise HaopError(f"the tables are loaded, but the last step failed: {error.message}", hint=hint) from error
     wholes = [each for each in manifest.objects if each.whole]
     more = {
         f"owners (now {owner})": sorted({each.owner for each in wholes} - {owner}),
-        "SECURITY DEFINER": [f"{each.home}.{each.name}" for each in wholes if filling.loses_definer(each, owner)],
+        "SECURITY DEFINER": [f"{each.home}.{each.name}" for each in wholes if table_import.loses_definer(each, owner)],
     }
     return Restored(
         manifest,

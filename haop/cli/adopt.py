@@ -11,7 +11,7 @@ from haop.errors import Refused
 
 if TYPE_CHECKING:
     from haop.adoption.record import Record
-    from haop.model.adoption import Adoption
+    from haop.adoption.types import Adoption
 
 
 _UNDO = "to undo it, with all data written since: haop adopt --undo"
@@ -69,15 +69,14 @@ def adopt(
     if not container:
         raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
     from haop.adoption import adopt as operation
-    from haop.adoption import passwords
     from haop.adoption import plan as planning
+    from haop.adoption.types import Adoption
     from haop.cli.console import ERR, OUT, print_json, warn
     from haop.cli.steps import Steps
-    from haop.model.adoption import Adoption
     from haop.model.finding import Severity
 
     become_owner((folder(ctx) / (directory or "")).resolve())
-    given = passwords.read(passfile) if passfile else ()
+    given = planning.read(passfile) if passfile else ()
     wishes = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=given)
     where, plan = planning.plan(container, folder(ctx), directory, wishes)
     if not as_json:
@@ -199,7 +198,7 @@ def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str
     """The plan as JSON, without secrets."""
     from dataclasses import asdict
 
-    from haop.model.adoption import Adoption
+    from haop.adoption.types import Adoption
 
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",

@@ -8,7 +8,7 @@ from haop.cli.options import JsonOption, open_cluster
 from haop.errors import HaopError
 
 if TYPE_CHECKING:
-    from haop.model.checking import Checked
+    from haop.check.results import Checked
     from haop.model.config.spec import ClusterSpec
 
 
@@ -63,9 +63,9 @@ def check(
       haop check --url http://127.0.0.1:8000/api/health/
       haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
     """
+    from haop.check.run import check as operation
     from haop.cli import check_table, console
     from haop.cli.steps import Steps
-    from haop.operations.check import check as operation
     from haop.operations.status import observe
 
     cluster = open_cluster(ctx)
@@ -79,8 +79,8 @@ def check(
 
 def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
     """Print the result; exit with its code."""
+    from haop.check.results import Outcome
     from haop.cli import check_table, console
-    from haop.model.checking import Outcome
 
     if as_json:
         console.print_json(check_table.check_document(spec, checked))

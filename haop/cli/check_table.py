@@ -7,9 +7,9 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from haop.check.results import Checked, Contents, Outcome, Reading
 from haop.cli.fitted_table import Column, FittedTable
 from haop.cli.tables import findings_document
-from haop.model.checking import Checked, Contents, Outcome, Reading
 from haop.model.config.spec import ClusterSpec
 from haop.model.text import one_line, seconds
 from haop.operations.status import Assessment

@@ -13,7 +13,7 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
     from haop.operations.status import Assessment
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
@@ -68,7 +68,7 @@ def up(
     """
     from haop.cli.console import ERR, warn
     from haop.cli.steps import Steps
-    from haop.operations import programs
+    from haop.operations import render
     from haop.operations.up import up as operation
 
     request = targets.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
@@ -84,7 +84,7 @@ def up(
         healing.ask(cluster)
     if remark := cluster.runtime.remark:
         ERR.print(remark, style="dim", soft_wrap=True)
-    for change in programs.changes(cluster.project):
+    for change in render.changes(cluster.project):
         ERR.print(change, style="yellow", soft_wrap=True)
     origin = None
     if from_backup:
@@ -101,7 +101,7 @@ def up(
 def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool) -> None:
     """Print the status of a cluster that was started, and how an application connects."""
     from haop.cli.console import OUT
-    from haop.operations import dsn
+    from haop.connect import dsn
 
     show(cluster, assessment, as_json=as_json)
     if not as_json:

@@ -15,8 +15,8 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from haop.model.dsn import Target
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
+    from haop.connect.formats import Target
 
 _PSQL_OPTIONS = "haop.psql_options"
 # psql shows no SQLSTATE, so the texts of insufficient_privilege are all there is; only a hint depends on them.
@@ -81,7 +81,7 @@ def psql(
       haop psql --superuser -c "SELECT * FROM pg_stat_replication"
       haop psql < changes.sql
     """
-    from haop.operations import psql as operation
+    from haop.connect import psql as operation
 
     if sum((node is not None, primary, standby)) > 1:
         raise Refused("give only one of: a node, --primary, --standby")
@@ -205,8 +205,8 @@ def dsn(
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
     from haop.cli.console import ERR, print_json
-    from haop.model import dsn as formats
-    from haop.operations.dsn import ROUTES, elsewhere
+    from haop.connect import formats
+    from haop.connect.dsn import ROUTES, elsewhere
 
     if script is not None and (as_json or origin == "network"):
         raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
@@ -252,7 +252,7 @@ def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
 
 
 def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
-    from haop.model.dsn import remarks
+    from haop.connect.formats import remarks
 
     if target.password is None:
         yield "the password is DATABASE_PASSWORD in .env; to include it: --show-password"

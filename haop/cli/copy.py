@@ -44,12 +44,12 @@ def copy(
     from haop.backup import copy as operation
     from haop.cli.cluster import show_started
     from haop.cli.steps import Steps
-    from haop.operations.initialise import Wishes
+    from haop.operations.init import InitOptions
     from haop.operations.up import up
     from haop.project import guard_hold, locks
 
     request = targets.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
-    where, wishes = folder(ctx) / directory, Wishes(name=name, first_port=first_port)
+    where, wishes = folder(ctx) / directory, InitOptions(name=name, first_port=first_port)
     cluster, recovery = operation.create(open_cluster(ctx), where, wishes, request, Steps(), offsite=offsite)
     with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
         assessment = up(cluster, Steps(), lambda _: True)

@@ -15,7 +15,7 @@ import typer
 from haop.errors import Degraded, Refused
 
 if TYPE_CHECKING:
-    from haop.operations.demo_web import Pages
+    from haop.web.demo import Pages
 
 
 def register(app: typer.Typer) -> None:
@@ -109,7 +109,7 @@ def _begin(ctx: typer.Context, command: str) -> typer.Context:
 
 
 def _require_web(runtime: str) -> None:
-    from haop.operations import demo_web
+    from haop.web import demo as demo_web
 
     if runtime != "local":
         raise Refused(
@@ -125,7 +125,7 @@ def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *,
     from haop.cli.console import OUT
     from haop.cli.options import open_cluster
     from haop.cli.steps import Steps
-    from haop.operations import demo_web
+    from haop.web import demo as demo_web
 
     cluster, steps = open_cluster(ctx), Steps()
     OUT.print("\nthe application", style="bold")

@@ -9,9 +9,8 @@ from haop.cli.options import JsonOption, YesOption, load_project
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from haop.doctor.examination import Examination
+    from haop.doctor.examination import Examination, Treated
     from haop.doctor.fixes import Fix
-    from haop.doctor.treatment import Treated
     from haop.project import Project
 
 
@@ -80,7 +79,7 @@ def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[E
     """Apply the safe fixes and print each; returns a new examination, and the fixes."""
     from haop.cli import doctor_report
     from haop.cli.console import ERR
-    from haop.doctor.treatment import treat
+    from haop.doctor.examination import treat
 
     def report(treated: "Treated") -> None:
         ERR.print(doctor_report.treated(treated), soft_wrap=True)

@@ -10,8 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from haop.cli.tables import STYLES, findings_document
-from haop.doctor.examination import Examination
-from haop.doctor.treatment import Treated
+from haop.doctor.examination import Examination, Treated
 from haop.model.diagnosis import Diagnosis, Gap, Outcome
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health

@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from haop.cli.fitted_table import FittedTable
+    from haop.cluster import Cluster
     from haop.drills.alerting import Result
     from haop.drills.provocations import Provocation
-    from haop.operations.cluster import Cluster
 
 
 def register(app: typer.Typer) -> None:
@@ -112,7 +112,7 @@ def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[
     from haop.drills import provocations
     from haop.errors import Refused
     from haop.model.config.sections import ADDRESSES, EXAMPLES
-    from haop.sidecars.monitoring import Monitoring
+    from haop.monitoring.config import Monitoring
 
     if heartbeat and names:
         raise Refused("--heartbeat breaks nothing, so no alert can be chosen", hint="omit one of both")

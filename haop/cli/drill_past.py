@@ -180,9 +180,9 @@ def _print_rows(project: "Project", path: "Path", report: "Report", *, as_json: 
     from haop.cli import console, drill_report
     from haop.drills import ledger_file
     from haop.drills.rows import remarkable
-    from haop.operations import discarded_wal
+    from haop.operations import salvage
 
-    kept = discarded_wal.segments(project, report.at)
+    kept = salvage.segments(project, report.at)
     found = tuple(remarkable(ledger_file.load(path.with_suffix(".ledger.gz")), report.measured, kept))
     if as_json:
         console.print_json({"schema": "haop.drill.rows/1", "id": report.id, "rows": [row._asdict() for row in found]})

@@ -10,13 +10,13 @@ from haop.cli.options import confirm_name, open_cluster
 from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
+    from haop.cluster import Cluster
     from haop.drills.catalogue.base import Drill
     from haop.drills.repeat import Plan
     from haop.drills.report import Report
     from haop.drills.run import DrillRun
     from haop.drills.series import Suite
     from haop.drills.verdict import Word
-    from haop.operations.cluster import Cluster
 
 
 def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *, all_possible: bool = False) -> None:

@@ -48,8 +48,8 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
     from haop.cli.console import OUT, print_json
     from haop.cli.tables import findings_document
-    from haop.control import guarding
     from haop.errors import Refused
+    from haop.guard import process
     from haop.model.text import one_line
     from haop.operations.status import observe
     from haop.project import guard_hold
@@ -58,10 +58,10 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     project = cluster.project
     if cluster.engine.promotes_itself:
         raise Refused("no guard runs here: Patroni fails over by itself, unless it is paused", hint="haop status")
-    guard, idle_reason = guarding.running_guard(project), guard_hold.reason(project)
+    guard, idle_reason = process.running_guard(project), guard_hold.reason(project)
     newest = (event for event in project.newest_events() if event.action.startswith("guard"))
     events = [*islice(newest, 5)][::-1]
-    state, stalled = (guarding.status_of(project, guard), guarding.stalled(project, guard)) if guard else ({}, None)
+    state, stalled = (process.status_of(project, guard), process.stalled(project, guard)) if guard else ({}, None)
     if as_json:
         print_json(
             {
@@ -81,7 +81,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
             }
         )
     else:
-        blind = guarding.runtime_problem(project, guard) if guard else None
+        blind = process.runtime_problem(project, guard) if guard else None
         problems = [] if blind else state.get("trouble", [])  # each of them would repeat that reason
         lines = [
             f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
@@ -94,7 +94,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
         ]
         for line in filter(None, lines):
             OUT.print(one_line(line), soft_wrap=True)
-    if project.spec.guard.enabled and not (guard and guarding.works(project, guard)):
+    if project.spec.guard.enabled and not (guard and process.works(project, guard)):
         raise typer.Exit(3)
 
 
@@ -172,10 +172,10 @@ def stop(
       haop guard stop
     """
     from haop.cli.console import OUT
-    from haop.control import guarding
+    from haop.guard import process
 
     project = open_cluster(ctx).project
-    ended = guarding.stop(project)
+    ended = process.stop(project)
     OUT.print(f"guard stopped (process {ended.pid}); start it again: haop up" if ended else "the guard was not running")
 
 
@@ -204,14 +204,14 @@ def install(
     import os
 
     from haop.cli.console import OUT
-    from haop.operations import unit
+    from haop.guard import systemd
 
     project = load_project(ctx, as_root=True)
     if show:
-        OUT.print(unit.text(project), end="", soft_wrap=True, highlight=False)
+        OUT.print(systemd.text(project), end="", soft_wrap=True, highlight=False)
         return
-    guard = unit.install(project)
-    OUT.print(f"installed {unit.path(project)}; guard running (process {guard.pid})", soft_wrap=True)
+    guard = systemd.install(project)
+    OUT.print(f"installed {systemd.path(project)}; guard running (process {guard.pid})", soft_wrap=True)
     if os.geteuid():
         OUT.print("to start it at boot: sudo loginctl enable-linger $USER", soft_wrap=True)
 
@@ -227,9 +227,9 @@ def uninstall(ctx: typer.Context) -> None:
       sudo haop guard uninstall
     """
     from haop.cli.console import OUT
-    from haop.operations import unit
+    from haop.guard import systemd
 
-    removed = unit.uninstall(load_project(ctx, as_root=True))
+    removed = systemd.uninstall(load_project(ctx, as_root=True))
     OUT.print(
         f"removed {removed}; start a guard in the background: haop up" if removed else "no systemd unit is installed",
         soft_wrap=True,

@@ -12,10 +12,10 @@ from pathlib import Path
 
 from haop import project
 from haop.cli import terminal
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.guard.guard import Guard
-from haop.operations.cluster import Cluster
+from haop.guard import process
+from haop.guard.loop import Guard
 from haop.system import priority, privileges
 
 
@@ -30,7 +30,7 @@ def watch(cluster: Cluster) -> None:
     logging.basicConfig(format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     logging.getLogger("haop.guard").setLevel(logging.INFO)
     stop = threading.Event()
-    with priority.raised() as (got, lateness), guarding.hold_lock(cluster.project, got) as post:
+    with priority.raised() as (got, lateness), process.hold_lock(cluster.project, got) as post:
         gc.freeze()  # no collection in the middle of a failover has to look at all modules
         signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         handlers = [signal.signal(number, lambda *_: stop.set()) for number in signals]

@@ -6,7 +6,7 @@ from haop.cli.options import confirm
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
 
 
 def ask(cluster: "Cluster") -> None:

@@ -31,7 +31,7 @@ def metrics(
     from haop.cli.console import OUT
     from haop.errors import Refused
     from haop.monitoring import dashboard as drawn
-    from haop.monitoring import serving
+    from haop.monitoring import server
     from haop.system.resources import shipped
 
     if rules and dashboard:
@@ -41,5 +41,5 @@ def metrics(
     elif rules:
         text = (shipped("templates") / "alerts.yml").read_text(encoding="utf-8")
     else:
-        text = serving.text(open_cluster(ctx))
+        text = server.text(open_cluster(ctx))
     OUT.print(text, end="", soft_wrap=True, highlight=False, markup=False)

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from haop import project
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.monitoring import notifying, serving
-from haop.operations.cluster import Cluster
+from haop.monitoring import notifications, server
 from haop.system.timings import scaled
 
 _LOG = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ def main(folder: Path) -> None:
     """The entry point of the process."""
     logging.basicConfig(format="%(message)s")
     cluster = Cluster.of(project.load(folder))
-    for work in (serving.serve, notifying.notify, notifying.beat):
+    for work in (server.serve, notifications.notify, notifications.beat):
         threading.Thread(target=_must, args=(work, cluster), daemon=True).start()
     sys.stdin.buffer.read()
 

@@ -14,7 +14,7 @@ from haop.cli.setup import ADMITS, HostOption
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
 
 
 def register(app: typer.Typer) -> None:
@@ -79,7 +79,7 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
     from haop.cli.cluster import show_started
     from haop.cli.console import ERR
     from haop.cli.steps import Steps
-    from haop.operations import moving
+    from haop.operations import move as moving
     from haop.project import locks
 
     for slot in moving.uncopied(old):
@@ -100,12 +100,12 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
 
 def _made(here: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Cluster":
     """The new cluster; its folder is made if it is missing."""
+    from haop.cluster import Cluster
     from haop.errors import Refused
-    from haop.operations import moving
-    from haop.operations.cluster import Cluster
-    from haop.operations.initialise import Wishes
+    from haop.operations import move as moving
+    from haop.operations.init import InitOptions
 
-    made = Cluster.of(moving.successor(here, to.resolve(), Wishes(nodes=nodes or 3, hosts=tuple(hosts))))
+    made = Cluster.of(moving.successor(here, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts))))
     if nodes and nodes != (has := len(made.project.spec.nodes)):
         raise Refused(f"{made.project.root} has {has} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
     return made
@@ -115,7 +115,7 @@ def _give_up(here: "Cluster", *, assume: bool) -> None:
     """Start this cluster without what its successor has written."""
     from haop.cli.cluster import show_started
     from haop.cli.steps import Steps
-    from haop.operations import moving
+    from haop.operations import move as moving
     from haop.project import locks, moved
 
     left = moved.departure(here.project)
@@ -147,8 +147,8 @@ def _confirm(question: str, *, assume: bool) -> None:
 def _other(here: "Cluster") -> "Cluster":
     """The cluster that has taken the place of this one, or that this one is a copy of."""
     from haop import project
+    from haop.cluster import Cluster
     from haop.errors import Refused
-    from haop.operations.cluster import Cluster
     from haop.project import moved
 
     left, copied = moved.departure(here.project), moved.arrival(here.project)

@@ -31,22 +31,22 @@ def test(ctx: typer.Context) -> None:
     from haop.cli.console import OUT
     from haop.errors import HaopError, Refused
     from haop.model.config.sections import EXAMPLES
-    from haop.model.notices import Mood, Notice
-    from haop.monitoring import sending
-    from haop.sidecars.monitoring import Monitoring
+    from haop.monitoring import notifications
+    from haop.monitoring.config import Monitoring
+    from haop.monitoring.notifications import Notice, Severity
 
     project = load_project(ctx)
     name = project.spec.name
     notice = Notice(
         f"{name}: a test",
         "This address works: it gets a message after a failover, and when there is a problem.",
-        Mood.GOOD,
+        Severity.GOOD,
     )
-    urls = sending.addresses(project.secrets().values)
+    urls = notifications.addresses(project.secrets().values)
     if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
         hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"
         raise Refused("nobody would send a message after a failover", hint=hint)
-    results = [sending.send(number, url, notice) for number, url in enumerate(urls, start=1)]
+    results = [notifications.send(number, url, notice) for number, url in enumerate(urls, start=1)]
     for address, received in results:
         OUT.print(f"{'sent' if received else 'not sent'} to {address}", highlight=False, markup=False, soft_wrap=True)
     if not all(received for _, received in results):

@@ -10,7 +10,7 @@ from typer.models import ArgumentInfo, OptionInfo
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
     from haop.project import Project
 
 JsonOption = Annotated[bool, typer.Option("--json", help="Print only JSON on standard output.")]
@@ -54,7 +54,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     Raises:
         Refused: another haop command is changing the cluster.
     """
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
     from haop.project import guard_hold, locks, moved
 
     project = load_project(ctx)

@@ -10,7 +10,7 @@ from haop.cli.targets import AcceptLossOption, LsnOption, NameOption, TimeOption
 
 if TYPE_CHECKING:
     from haop.backup.choice import Target
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
 
 
 def register(app: typer.Typer) -> None:

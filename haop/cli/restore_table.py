@@ -9,7 +9,7 @@ import typer
 if TYPE_CHECKING:
     from haop.backup.choice import Target
     from haop.backup.tables import Restored, Wish
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
 
 _PART = re.compile(r'"((?:[^"]|"")+)"|([^".\s]+)')
 _NAMES_SHOWN = 20

@@ -7,7 +7,7 @@ import typer
 from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
 
 if TYPE_CHECKING:
-    from haop.operations.discarded_wal import Kept
+    from haop.operations.salvage import Kept
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -33,16 +33,16 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
     from haop.cli import console
     from haop.model.text import size
-    from haop.operations import discarded_wal
+    from haop.operations import salvage
 
     project = load_project(ctx)
-    kept, total = discarded_wal.listed(project), discarded_wal.size(project)
+    kept, total = salvage.listed(project), salvage.size(project)
     if as_json:
         console.print_json(
             {
                 "schema": "haop.salvage/1",
                 "bytes": total,
-                "limit_bytes": discarded_wal.LIMIT,
+                "limit_bytes": salvage.LIMIT,
                 "kept": [{**asdict(each), "kept_at": each.kept_at.isoformat()} for each in kept],
             }
         )
@@ -74,17 +74,17 @@ def remove(
     from haop.cli.console import OUT
     from haop.errors import Refused
     from haop.model.text import size
-    from haop.operations import discarded_wal
+    from haop.operations import salvage
 
     project = open_cluster(ctx, changing="salvage remove", guarded=True).project
     if bool(names) == bool(older):
         raise Refused("give either names or --older", hint="haop salvage list")
-    kept = discarded_wal.chosen(project, names) if names else _older(discarded_wal.listed(project), older or "")
+    kept = salvage.chosen(project, names) if names else _older(salvage.listed(project), older or "")
     if kept:
         descriptions = "".join(f"\n{_description(each)}" for each in kept)
         confirm(f"Delete permanently:{descriptions}\nContinue?", assume=yes)
-        discarded_wal.remove(project, kept)
-    deleted, left = size(sum(each.bytes for each in kept)), size(discarded_wal.size(project))
+        salvage.remove(project, kept)
+    deleted, left = size(sum(each.bytes for each in kept)), size(salvage.size(project))
     OUT.print(f"deleted {len(kept)} folder{'' if len(kept) == 1 else 's'}, {deleted}; {left} left in .haop/salvage")
 
 

@@ -9,7 +9,7 @@ import typer
 from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster
 
 if TYPE_CHECKING:
-    from haop.operations.initialise import Initialised
+    from haop.operations.init import Initialised
     from haop.project import Project
 
 ADMITS = (
@@ -72,9 +72,9 @@ def init(
           --host h3=ssh://ops@h3,10.0.0.3
     """
     from haop.cli.console import OUT
-    from haop.operations.initialise import Wishes, initialise
+    from haop.operations.init import InitOptions, initialise
 
-    wishes = Wishes(
+    wishes = InitOptions(
         name=name,
         nodes=nodes,
         postgres=postgres,

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from haop.backup.choice import Target
-    from haop.backup.lines import Line
-    from haop.backup.origin import Request
+    from haop.backup.from_backup import Request
+    from haop.backup.lineage import Line
     from haop.backup.recovery import Recovery
 
 _NAMED = "Of a haop restore-point, the newest of that name; or of a backup."
@@ -68,7 +68,7 @@ def request(
     time: str | None, name: str | None, lsn: str | None, line: str | None, *, accept_loss: bool, yes: bool
 ) -> "Request":
     """What a new cluster is to begin with; without a target, the latest state."""
-    from haop.backup.origin import Request
+    from haop.backup.from_backup import Request
 
     target = parse_target(time, name, lsn, latest=(time, name, lsn) == (None, None, None))
     return Request(
@@ -89,7 +89,7 @@ def _confirm(doubt: str, *, yes: bool) -> bool:
 
 def _ask_line(found: "Sequence[Line]", *, yes: bool) -> "Line":
     """Show the lines, and ask. --yes answers only if one of them has clearly outlived the others."""
-    from haop.backup.lines import obvious
+    from haop.backup.lineage import obvious
     from haop.cli.console import ERR
 
     ERR.print(f"{len(found)} clusters have written to these backups:", style="yellow")

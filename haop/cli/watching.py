@@ -20,18 +20,18 @@ from rich.text import Text
 
 from haop.cli import tables
 from haop.cli.console import OUT
-from haop.control import guarding
 from haop.errors import Refused
+from haop.guard import process
 from haop.model.service import LogLine
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, size, sparkline
-from haop.monitoring.seen import Seen, Watcher
+from haop.monitoring.snapshot import Snapshot, Watcher
 from haop.operations.status import Assessment
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
-    from haop.operations.cluster import Cluster
+    from haop.cluster import Cluster
 
 _PAUSE_SECONDS = 1.0
 _MOMENTS = 60  # of the small charts
@@ -61,7 +61,7 @@ class Screen:
         self._sorted ^= key == "s"
         return key not in {"q", "\x1b"}
 
-    def draw(self, seen: Seen) -> RenderableType:
+    def draw(self, seen: Snapshot) -> RenderableType:
         """The whole screen."""
         self._remember(seen)
         shown, busy = self._in_order(seen), guard_hold.reason(self._cluster.project)
@@ -78,7 +78,7 @@ class Screen:
         order = "as in haop.toml" if self._sorted else "sorts by lag"
         return Group(*parts, Text(f"\nlog: {keys} · s {order} · q quits", "dim"))
 
-    def _in_order(self, seen: Seen) -> Assessment:
+    def _in_order(self, seen: Snapshot) -> Assessment:
         """As `haop.toml` has the nodes; or those that do not answer first, then those that lag most."""
         if not self._sorted:
             return seen.assessment
@@ -89,7 +89,7 @@ class Screen:
         nodes = tuple(sorted(seen.status.nodes, key=lag, reverse=True))
         return replace(seen.assessment, status=replace(seen.status, nodes=nodes))
 
-    def _remember(self, seen: Seen) -> None:
+    def _remember(self, seen: Snapshot) -> None:
         if primary := seen.status.primary:
             self._positions.append((time.monotonic(), primary.server.lsn.position))
         for node in seen.status.reachable:
@@ -107,9 +107,9 @@ class Screen:
             if any(shown := tuple(lags)[last]):
                 yield Text.assemble(f"lag {name:4}", (sparkline(shown), "yellow"), f"  at most {size(max(shown))}")
 
-    def _around(self, seen: Seen, busy: str | None) -> Text:
+    def _around(self, seen: Snapshot, busy: str | None) -> Text:
         """The guard, the backups and the last drill, in one line."""
-        now, guard = SYSTEM_CLOCK.now(), guarding.running_guard(self._cluster.project)
+        now, guard = SYSTEM_CLOCK.now(), process.running_guard(self._cluster.project)
         doing = "paused" if seen.paused else "not running" if not guard else "waits" if busy else "watches"
         words = [] if self._cluster.engine.promotes_itself else [f"guard {doing}"]
         if seen.closer and (backups := seen.closer.backups):

@@ -1,7 +1,9 @@
 """The examination: every check of the registry, run on the same facts."""
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.checks.containers import CONTAINERS
 from haop.doctor.checks.hosts import HOSTS
@@ -11,7 +13,9 @@ from haop.doctor.checks.settings import SETTINGS
 from haop.doctor.checks.static import PROJECT
 from haop.doctor.checks.trust import TRUST
 from haop.doctor.facts import Facts
+from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
+from haop.errors import HaopError
 from haop.model.diagnosis import Check, Diagnosis, Gap, Group, Outcome
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
@@ -62,3 +66,32 @@ def judge(facts: Facts) -> Examination:
         if code not in known
     )
     return Examination(facts, (*(check.examine(facts) for check in checks), *unregistered))
+
+
+@dataclass(frozen=True, slots=True)
+class Treated:
+    """A fix, and how it ended: "done", "declined", or why it failed."""
+
+    fix: Fix
+    outcome: str
+
+
+def treat(
+    project: Project, examination: Examination, *, may: Callable[[Fix], bool], tell: Callable[[Treated], None]
+) -> tuple[Examination, Sequence[Treated]]:
+    """Apply every fix that `may` allows; return the new examination and the fixes. A failure does not stop the rest."""
+    treated = []
+    for fix in fixes.plan(project, examination.facts):
+        treated.append(Treated(fix, _outcome(project, fix, may)))
+        tell(treated[-1])
+    return (examine(project) if treated else examination), treated
+
+
+def _outcome(project: Project, fix: Fix, may: Callable[[Fix], bool]) -> str:
+    if not may(fix):
+        return "declined"
+    try:
+        fixes.apply(project, fix)
+    except (HaopError, OSError) as problem:
+        return f"failed: {problem}"
+    return "done"

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ContainerSeen, Gap, MachineSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
 from haop.model.finding import Finding
-from haop.model.firewall import Rules
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.operations.status import Assessment

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 
+from haop.cluster import Cluster
 from haop.doctor.checks.containers import fenced_and_restarted
 from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import narrowed
@@ -11,7 +12,6 @@ from haop.doctor.facts import Facts
 from haop.etcd import client
 from haop.model.diagnosis import ContainerSeen, Gap
 from haop.operations import render
-from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import ENV, STATE, Project

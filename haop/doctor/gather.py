@@ -1,24 +1,35 @@
 """Gathers the facts for the checks. Nothing here fails: what cannot be examined becomes a `Gap`."""
 
-from collections.abc import Callable, Mapping
+import os
+import sys
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
-from haop.doctor import gather_containers, gather_hosts, gather_machine, gather_project
+from haop.cluster import Cluster, certificate_expiry, disks
+from haop.doctor import gather_hosts, gather_project
 from haop.doctor.facts import Facts
+from haop.doctor.gather_project import passwords
 from haop.errors import HaopError, Refused
-from haop.model.diagnosis import Gap, ServerSeen
+from haop.model.diagnosis import ContainerSeen, Gap, MachineSeen, PlaceSeen, ServerSeen
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable
-from haop.operations import certificate_ends, pooler, status
-from haop.operations.cluster import Cluster
-from haop.postgres import examine
-from haop.project import Project
+from haop.operations import status
+from haop.operations.status import Assessment
+from haop.pooler import control
+from haop.postgres import binaries, examine
+from haop.project import ENV, Project
+from haop.runtimes.local import preflight
+from haop.runtimes.local.runtime import LocalRuntime
 
 T = TypeVar("T")
+
+Places: TypeAlias = dict[str, PlaceSeen | Gap]
+ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]
 
 
 def gather(project: Project) -> Facts:
@@ -34,13 +45,13 @@ def gather(project: Project) -> Facts:
         servers = _in_parallel(assessment.status.nodes, partial(_server, cluster))
         stale = {node.name: _has_primary_data(cluster, node) for node in assessment.status.nodes if _is_stopped(node)}
     secrets = cluster if isinstance(cluster, Gap) else cluster.secrets
-    places, containers = gather_containers.examine(project, cluster, assessment)
+    places, containers = _examine_containers(project, cluster, assessment)
     outlooks, ends = gather_hosts.outlooks(cluster), _certificates(cluster)
     return Facts(
         spec=project.spec,
         project=gather_project.examine(project, cluster, secrets, refusal=_refusal(cluster)),
         secrets=secrets,
-        machine=gather_machine.examine(project, cluster),
+        machine=_examine_machine(project, cluster),
         assessment=assessment,
         servers=servers,
         places=_with_one_reason(places, servers),
@@ -51,7 +62,7 @@ def gather(project: Project) -> Facts:
         outlooks=_with_one_reason(outlooks, servers),
         firewall=gather_hosts.firewall_rules(cluster),
         certificates=_with_one_reason(ends, servers),
-        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
+        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: control.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
     )
 
@@ -63,7 +74,7 @@ def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerS
 
 
 def _certificates(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
-    return {"": cluster} if isinstance(cluster, Gap) else certificate_ends.examine(cluster)
+    return {"": cluster} if isinstance(cluster, Gap) else certificate_expiry.examine(cluster)
 
 
 def _attempt(read: Callable[[], T]) -> T | Gap:
@@ -91,7 +102,7 @@ def _is_stopped(node: NodeStatus) -> bool:
 
 
 def _has_primary_data(cluster: Cluster, node: NodeStatus) -> bool | Gap:
-    if not gather_containers.is_examinable(cluster, node.name):
+    if not is_examinable(cluster, node.name):
         return Gap(f"{node.name} has no container: its volume cannot be examined")
     answer = _attempt(lambda: cluster.engine.role_on_disk(node.name) is Role.PRIMARY)
     return Gap(f"{node.name}: {answer.why}") if isinstance(answer, Gap) else answer
@@ -110,3 +121,114 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
     except (HaopError, OSError) as problem:
         return Gap(str(problem))
     return None
+
+
+def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
+    """Examine the machine that the servers run on: Docker's, with containers."""
+    memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
+    if project.spec.places:
+        problems = tuple(_problems(_check_compose))  # the engines are on the hosts
+    elif project.spec.runtime == "compose":
+        problems = tuple(_problems(_check_docker, _check_compose))
+        if not problems and not isinstance(cluster, Gap):
+            memory, engine = _docker_machine(project, cluster) or (memory, None)
+    else:
+        problems = tuple(_missing_programs(project))
+    return MachineSeen(system=sys.platform, memory_bytes=memory, problems=problems, engine=engine)
+
+
+def _problems(*checks: Callable[[], None]) -> Iterator[tuple[str, str]]:
+    for check in checks:
+        try:
+            check()
+        except HaopError as problem:
+            yield problem.message, problem.hint or ""
+
+
+def _check_compose() -> None:
+    from haop.docker import compose  # noqa: PLC0415 - 150 ms, only for users of Docker
+
+    compose.check_version()
+
+
+def _check_docker() -> None:
+    from haop.docker import engine  # noqa: PLC0415 - see above
+
+    with closing(engine.connect()):
+        pass
+
+
+def _docker_machine(project: Project, cluster: Cluster) -> tuple[int, int] | None:
+    from haop.docker import examination  # noqa: PLC0415 - see above
+    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+
+    try:
+        return examination.machine(Containers(project.spec.name, cluster.secrets.cluster_id))
+    except (HaopError, ValueError):
+        return None
+
+
+def _missing_programs(project: Project) -> Iterator[tuple[str, str]]:
+    try:
+        binaries.installation(project.spec.postgres, project.spec.local.bindir, preflight.of(project))
+    except HaopError as problem:
+        yield problem.message, problem.hint or ""
+
+
+def _examine_containers(
+    project: Project, cluster: Cluster | Gap, assessment: Assessment | Gap
+) -> tuple[Places, ContainerResults]:
+    """Each node's disk, and each service's container."""
+    nodes = [node.name for node in project.spec.nodes]
+    own = (name for name in project.spec.sidecars if name not in project.spec.guests)
+    services = [*nodes, *own] if project.spec.in_containers else []
+    reason = next((gap for gap in (cluster, assessment) if isinstance(gap, Gap)), None)
+    if isinstance(cluster, Gap):
+        return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
+    if isinstance(cluster.runtime, LocalRuntime):
+        return {name: disks.place(cluster, name) for name in nodes}, {}
+    if reason:
+        return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
+    hashes = {} if project.spec.places else _hashes(cluster)
+    with ThreadPoolExecutor(max_workers=len(services), thread_name_prefix="doctor") as pool:
+        results = dict(zip(services, pool.map(lambda s: _container(cluster, s, hashes), services), strict=True))
+        places = dict(zip(nodes, pool.map(lambda n: _place(cluster, n, results[n]), nodes), strict=True))
+    return places, results
+
+
+def is_examinable(cluster: Cluster, node: str) -> bool:
+    """Whether a stopped node's data can be examined without creating a container."""
+    return cluster.project.spec.runtime != "compose" or disks.containers_beside(cluster, node).inspect(node) is not None
+
+
+def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerSeen | Gap:
+    from haop.docker import examination  # noqa: PLC0415 - see above
+
+    try:
+        container = examination.container(
+            disks.containers_beside(cluster, service),
+            service,
+            passwords=passwords(cluster.secrets),
+            wanted_hash=hashes.get(service),
+        )
+    except HaopError as problem:
+        return Gap(f"{service}: {problem.message}")
+    return container or Gap(f"{service} has no container")
+
+
+def _place(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> PlaceSeen | Gap:
+    if isinstance(container, Gap):
+        return container
+    if not container.running:
+        return Gap(f"{node} is not running, or is paused")
+    return disks.place(cluster, node)
+
+
+def _hashes(cluster: Cluster) -> Mapping[str, str]:
+    """The configuration hash of each service in stack/; empty if Compose cannot read it."""
+    from haop.docker.compose import Compose  # noqa: PLC0415 - see above
+
+    try:
+        return Compose(cluster.project.stack / "compose.yaml", cluster.project.root / ENV).hashes()
+    except HaopError:
+        return {}

@@ -7,14 +7,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
+from haop.cluster import Cluster
 from haop.doctor.facts import GitSeen, ProjectSeen, StackSeen
 from haop.errors import HaopError
+from haop.features import KINDS
 from haop.model.diagnosis import Gap
-from haop.operations import discarded_wal, render
-from haop.operations.cluster import Cluster
+from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
 from haop.runtimes.local import preflight
-from haop.sidecars.registry import KINDS
 from haop.system import privileges
 from haop.system.programs import run
 
@@ -43,7 +43,7 @@ def examine(
         stack=cluster if isinstance(cluster, Gap) else _stack(cluster),
         git=_git(project),
         refusal=refusal,
-        salvage_bytes=discarded_wal.size(project),
+        salvage_bytes=salvage.size(project),
         log_bytes=dict(_as_server_user(project, lambda: _logs(project))),
     )
 

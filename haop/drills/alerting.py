@@ -6,16 +6,16 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 
+from haop.cluster import Cluster
 from haop.drills.provocations import Provocation
 from haop.drills.verdict import Word
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary
 from haop.model.config.sections import ADDRESSES
 from haop.monitoring import prometheus
+from haop.monitoring.config import Monitoring
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.project import intent
 from haop.project.audit import audited
-from haop.sidecars.monitoring import Monitoring
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

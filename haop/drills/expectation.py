@@ -4,12 +4,12 @@ import sys
 from collections.abc import Iterable, Sequence
 from statistics import median
 
+from haop.cluster import Cluster
 from haop.drills import past
 from haop.drills.catalogue.base import Drill
 from haop.drills.report import Expected, Report
 from haop.engines.base import SETTLED_SECONDS
 from haop.model.config.hosts import PACES, Pace
-from haop.operations.cluster import Cluster
 from haop.project import Project
 
 # Of a failover, in seconds, at best, usually, and at worst; benchmarks/README.md has the measurements.

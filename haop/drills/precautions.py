@@ -1,8 +1,8 @@
 """What a drill must not interrupt, and whose connections it ends."""
 
+from haop.cluster import Cluster
 from haop.errors import NoPrimary, Refused
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.operations.cluster import Cluster
 from haop.postgres import breaking, clients
 from haop.postgres.clients import Clients
 

@@ -6,17 +6,17 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
+from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, Refused
 from haop.model.config.parameters import max_connections
 from haop.model.config.spec import Durability
 from haop.model.config.table import nearest
 from haop.monitoring import prometheus
-from haop.operations.cluster import Cluster
+from haop.pooler.config import Pooler
 from haop.postgres import breaking
 from haop.postgres.connection import connected, opened
 from haop.postgres.errors import Unanswered
 from haop.project import guard_hold
-from haop.sidecars.pooler import Pooler
 from haop.system.programs import defer_signals
 from haop.system.waiting import meanwhile
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.options import DrillOptions
 from haop.drills.report import Report
@@ -14,7 +15,6 @@ from haop.drills.series import Series, Suite
 from haop.engines.base import SETTLED_SECONDS
 from haop.errors import DeadlineExceeded
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.system.progress import Progress
 from haop.system.timings import scaled
 from haop.system.waiting import wait_until

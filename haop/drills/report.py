@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from haop import __version__
+from haop.cluster import Cluster
 from haop.drills import ledger_file
 from haop.drills.application import Application, measure_pages
 from haop.drills.catalogue.base import Drill
@@ -19,7 +20,6 @@ from haop.drills.stage import Stage
 from haop.drills.verdict import Verdict, judge
 from haop.model.config.drills import Objectives
 from haop.model.server import Server, version
-from haop.operations.cluster import Cluster
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -3,11 +3,11 @@
 import socket
 from dataclasses import dataclass
 
+from haop.cluster import Cluster
+from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import Refused
 from haop.model.service import Endpoint
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Addressable
-from haop.sidecars.endpoint import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 
 _CONNECT_SECONDS = 1.0
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from haop.drills.ledger import Ledger, Operation
 from haop.drills.measure import Measurement
 from haop.model.lsn import Lsn
-from haop.operations import discarded_wal
+from haop.operations import salvage
 
 MEANINGS = {
     "lost": "acknowledged, but not on the new primary",
@@ -47,7 +47,7 @@ def kinds(measured: Measurement) -> dict[str, Sequence[int]]:
     return dict(zip(MEANINGS, ids, strict=True))
 
 
-def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[discarded_wal.Segment] = ()) -> Iterator[Row]:
+def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[salvage.Segment] = ()) -> Iterator[Row]:
     """All rows of these kinds, the worst kinds first.
 
     Args:
@@ -67,7 +67,7 @@ def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[discarded_w
         yield Row(number, kind, client, each.ended - ledger.fault_at, each.node, lsn, _kept(kept, each))
 
 
-def _kept(segments: Sequence[discarded_wal.Segment], each: Operation) -> str | None:
+def _kept(segments: Sequence[salvage.Segment], each: Operation) -> str | None:
     """The segment with the last byte of the row."""
     found = (one.name for one in segments if one.node == each.node and one.begins < each.lsn <= one.ends)
     return next(found, None)

@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from haop.control import guarding
+from haop.cluster import Cluster, access
 from haop.drills import evidence, precautions, route
 from haop.drills.catalogue.base import Drill
 from haop.drills.expectation import expected
@@ -20,9 +20,9 @@ from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.verdict import ENOUGH_WRITES
 from haop.drills.workload import DEFAULT_LOAD, Workload
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.guard import process
 from haop.model.config.drills import Objectives
-from haop.operations import access, heal, status
-from haop.operations.cluster import Cluster
+from haop.operations import heal, status
 from haop.postgres import drilling
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
@@ -127,7 +127,7 @@ class DrillRun:
         self.ledger.target = assessment.status.standbys[0].name if self.drill.on_standby else self.ledger.old_primary
         self.server: Server = assessment.status.primary.server
         project = self.cluster.project
-        self.stage.guarded = guarding.running_guard(project) is not None and not guard_hold.paused(project)
+        self.stage.guarded = process.running_guard(project) is not None and not guard_hold.paused(project)
         self.expected = expected(self.cluster, self.drill, guarded=self.stage.guarded)
 
     @contextmanager

@@ -6,13 +6,13 @@ from contextlib import ExitStack
 from datetime import timedelta
 from typing import TypeVar
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.drills.ledger import Ledger, Moment, Source
 from haop.drills.network import Network
 from haop.drills.observer import AS_PRIMARY, Observer
 from haop.engines.base import REJOIN_SECONDS
 from haop.errors import DeadlineExceeded, HaopError
-from haop.operations.cluster import Cluster
+from haop.guard import process
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import UNSEEN
@@ -64,7 +64,7 @@ class Stage:
     def _check_outage(self) -> None:
         since = max((log.acknowledged_at for log in self.ledger.writers), default=0.0) or self.ledger.begun_at
         if since and time.monotonic() - since >= self._max_outage_seconds:
-            guard = self.guarded and not guarding.running_guard(self.cluster.project)
+            guard = self.guarded and not process.running_guard(self.cluster.project)
             reason = ", and the guard has ended" if guard else ""
             raise OutageTooLong(
                 f"ended by --max-outage: clients could not write for {self._max_outage_seconds:g} s{reason}"
@@ -146,7 +146,7 @@ class Stage:
             with guard_hold.hold(self.cluster.project, "drill"):
                 self.cluster.engine.converge(self.cluster.services(), UNSEEN)
             if self.guarded:
-                guarding.ensure(self.cluster.project)
+                process.ensure(self.cluster.project)
         except HaopError as error:
             self.note(f"repair failed: {error.message}", self.target)
 

@@ -1,10 +1,10 @@
 """Where clients find the endpoint."""
 
+from haop.endpoint.config import INNER_PORT
 from haop.errors import Refused
 from haop.model.config.endpoint import PORT, PRIMARY_NAME, REPLICA_NAME, WAIT_SECONDS
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
-from haop.sidecars.endpoint import INNER_PORT
 
 __all__ = ["WAIT_SECONDS", "address", "is_published"]
 

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from haop.cluster import Cluster
+from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Repeatable
-from haop.sidecars.endpoint import PrimaryEndpoint
 from haop.system.clock import SYSTEM_CLOCK
 
 RESTART = "guard restart"  # in the audit trail

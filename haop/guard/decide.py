@@ -19,7 +19,9 @@ No guard relies on what an earlier one knew about the primary. A new guard takes
 the one unfenced node with a primary's data. If all such nodes are fenced, it completes the failover that was begun.
 """
 
-from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
+from dataclasses import dataclass
+from typing import ClassVar, TypeAlias
+
 from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
 from haop.model.server import Role
 from haop.model.service import State
@@ -48,6 +50,55 @@ _TRIES_TO_PROMOTE = 2
 _LONGEST_PAUSE = 60.0
 # Older failed attempts no longer count.
 _FORGOTTEN_SECONDS = 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class FailOver:
+    """Fence every node that could be primary, salvage WAL, promote the most advanced standby."""
+
+    what: ClassVar[str] = "failover"  # its name in the audit trail, here and below
+    old: str | None  # the failed primary; None: it is fenced already, and no standby was promoted
+    why: str
+    candidate_verified: bool  # a standby streamed until the failure; else promote only if salvage is complete
+
+
+@dataclass(frozen=True, slots=True)
+class BringBack:
+    """Start a node: in its former role if there is no other primary, else as a standby."""
+
+    what: ClassVar[str] = "repair"
+    node: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class Tidy:
+    """Clean up what a promotion left on this primary, and point standbys that follow another node to it."""
+
+    what: ClassVar[str] = "tidy"
+    primary: str
+    timeline: int
+
+
+@dataclass(frozen=True, slots=True)
+class Reinstate:
+    """The primary is fenced and no standby can be promoted: reinstate it, if there is certainly no other primary."""
+
+    what: ClassVar[str] = "reinstate"
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class EndIntruder:
+    """A process or container serves the data of a fenced node: end it."""
+
+    what: ClassVar[str] = "kill intruder"
+
+    node: str
+    why: str
+
+
+Decision: TypeAlias = EndIntruder | FailOver | BringBack | Tidy | Reinstate
 
 
 def decide(view: View, now: float) -> Decision | None:

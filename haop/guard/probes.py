@@ -4,22 +4,30 @@ One more for each node keeps a session ready for its promotion. No thread ends b
 reports the problem, and starts again.
 """
 
+import json
+import select
 import threading
 import time
 from collections import deque
-from functools import partial
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Self
 
+import psycopg
+from psycopg import pq
+
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.guard.flush_progress import FlushProgress, advance
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation
 from haop.guard.problems import Problems, described, run_supervised
+from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import NoAnswer
-from haop.operations.cluster import Cluster
-from haop.postgres.errors import Unanswered
-from haop.postgres.probing import ProbeConnection, try_connect
+from haop.postgres.connection import BoundedConnection, Login, opened
+from haop.postgres.errors import Unanswered, ended, failed
+from haop.postgres.queries import query
 from haop.runtimes.base import Equipped
 
 if TYPE_CHECKING:
@@ -218,3 +226,137 @@ class Probes:
             else:
                 pause = _CONNECT_SECONDS
                 self._publish(ClientAccepted(name, time.monotonic()), news=False)
+
+
+@dataclass(frozen=True, slots=True)
+class FlushProgress:
+    """Flush positions of a primary and of the standbys that receive from it, as the primary reported them."""
+
+    at: float  # monotonic seconds
+    flushed: Lsn  # by the primary
+    standby_flushed: Mapping[str, Lsn] = field(default_factory=dict)
+    kept_up_at: Mapping[str, float] = field(default_factory=dict)  # when each standby was last seen to keep up
+
+    @property
+    def unconfirmed_seconds(self) -> Mapping[str, float]:
+        """For how many seconds each standby has not kept up, until the last report."""
+        return {name: self.at - kept_up for name, kept_up in self.kept_up_at.items()}
+
+
+def advance(before: FlushProgress | None, at: float, flushed: Lsn, standby_flushed: Mapping[str, Lsn]) -> FlushProgress:
+    """The progress after one more report.
+
+    A standby keeps up if it has flushed what the primary had at the last report, or more than it had itself at that
+    time. A stopped WAL sender, or a cut network, still looks like streaming for a while, and does neither.
+
+    >>> begun = advance(None, 0.0, Lsn(10), {"db2": Lsn(10), "db3": Lsn(5)})
+    >>> later = advance(begun, 0.5, Lsn(20), {"db2": Lsn(10), "db3": Lsn(6)})
+    >>> later.unconfirmed_seconds, advance(later, 1.0, Lsn(20), {"db2": Lsn(10)}).unconfirmed_seconds
+    ({'db2': 0.0, 'db3': 0.0}, {'db2': 0.5, 'db3': 0.5})
+    """
+    if before is None or flushed < before.flushed:  # the primary was restarted
+        return FlushProgress(at, flushed, standby_flushed, dict.fromkeys(standby_flushed, at))
+    kept_up_at = dict(before.kept_up_at)
+    for name, lsn in standby_flushed.items():
+        if name not in kept_up_at or lsn >= before.flushed or lsn > before.standby_flushed.get(name, lsn):
+            kept_up_at[name] = at
+    return FlushProgress(at, flushed, standby_flushed, kept_up_at)
+
+
+@dataclass(frozen=True, slots=True)
+class Pulse:
+    """The answer of a running server to a probe."""
+
+    role: Role
+    timeline: int  # of a standby: the timeline that it streams; 0 if it does not stream
+    confirming: str  # of a primary: synchronous standbys and streams; only to detect changes
+    receivers: Mapping[str, Lsn] = field(default_factory=dict)  # of a primary: the flush position of each receiver
+    flushed: Lsn | None = None  # of a primary: its own flush position
+
+
+class ProbeConnection:
+    """A persistent connection for repeated probes. A late answer is still accepted: a slow server is not down."""
+
+    def __init__(self, endpoint: Endpoint, login: Login) -> None:
+        self._endpoint = endpoint
+        self._login = login
+        self._link: BoundedConnection | None = None
+        self._waiting = False
+        self._question = b""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection; a pending answer is dropped."""
+        if self._link is not None:
+            self._link.close()
+        self._link, self._waiting = None, False
+
+    def ask(self, seconds: float) -> Pulse | None:
+        """Send a probe, unless one is still pending, and wait that long for the answer; None if it is still pending.
+
+        Raises:
+            Unanswered: the connection failed; the next call opens a new one.
+        """
+        try:
+            if self._link is None:
+                self._link = opened(self._endpoint, self._login, name="haop guard")
+                self._question = f"PREPARE pulse AS {query('pulse')}; EXECUTE pulse".encode()
+            if not self._waiting:
+                self._link.pgconn.send_query(self._question)
+                self._question, self._waiting = b"EXECUTE pulse", True  # planned once: that is most of the cost
+            if not _arrived(self._link.pgconn, seconds):
+                return None
+            answers = [*iter(self._link.pgconn.get_result, None)]
+            self._waiting = False
+            return _pulse(next((each for each in answers if each.status != pq.ExecStatus.COMMAND_OK), None))
+        except psycopg.Error as error:
+            self.close()
+            raise failed(error) from error
+        except Unanswered:
+            self.close()
+            raise
+
+
+def try_connect(endpoint: Endpoint, login: Login) -> None:
+    """Connect like a new client, run a query and disconnect.
+
+    Raises:
+        Unanswered: the server refused the connection or did not answer.
+    """
+    with opened(endpoint, login, name="haop guard") as link:
+        try:
+            link.execute("SELECT 1")
+        except psycopg.Error as error:
+            raise failed(error) from error
+
+
+def _arrived(connection: pq.abc.PGconn, seconds: float) -> bool:
+    """Whether the complete answer arrives within that many seconds."""
+    poller, deadline = select.poll(), time.monotonic() + seconds
+    poller.register(connection.socket, select.POLLIN)
+    while poller.poll(max(0.0, deadline - time.monotonic()) * 1000):
+        connection.consume_input()
+        if not connection.is_busy():
+            return True
+    return False
+
+
+def _pulse(found: pq.abc.PGresult | None) -> Pulse:
+    if found is None or found.status != pq.ExecStatus.TUPLES_OK:
+        state = found.error_field(pq.DiagnosticField.SQLSTATE) if found else None
+        message = found.error_message.decode(errors="replace").strip() if found else "no error message"
+        code = state.decode() if state else None
+        raise Unanswered(ended(code), message, code)
+    return _read(*((found.get_value(0, column) or b"").decode(errors="replace") for column in range(5)))
+
+
+@lru_cache(maxsize=8)  # an idle server says the same again and again
+def _read(recovering: str, timeline: str, confirming: str, receivers: str, flushed: str) -> Pulse:
+    role = Role.STANDBY if recovering == "t" else Role.PRIMARY
+    reached = {name: Lsn.parse(lsn) for name, lsn in json.loads(receivers or "{}").items()}
+    return Pulse(role, int(timeline or 0), confirming, reached, Lsn.parse(flushed) if flushed else None)

@@ -5,13 +5,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
+from haop.backup.config import Archive
 from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
 from haop.model.status import Reachable
 from haop.model.sync_standby_names import ARCHIVE
-from haop.monitoring.seen import Seen
-from haop.postgres.vitals import Vitals
-from haop.sidecars.backup import Archive
+from haop.monitoring.snapshot import Snapshot, Vitals
 
 # Labels and a value; without a value there is no series.
 Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]
@@ -24,7 +23,7 @@ class Metric:
     name: str  # a counter's ends in _total
     help: str
     labels: tuple[str, ...]
-    samples: Callable[[Seen], Samples]
+    samples: Callable[[Snapshot], Samples]
 
     @property
     def counts(self) -> bool:
@@ -32,23 +31,23 @@ class Metric:
         return self.name.endswith("_total")
 
 
-def _one(value: Callable[[Seen], float | None]) -> Callable[[Seen], Samples]:
+def _one(value: Callable[[Snapshot], float | None]) -> Callable[[Snapshot], Samples]:
     return lambda seen: [({}, value(seen))]
 
 
-def _servers(value: Callable[[Server], float | None]) -> Callable[[Seen], Samples]:
+def _servers(value: Callable[[Server], float | None]) -> Callable[[Snapshot], Samples]:
     """Of each node that answers."""
     return lambda seen: (({"node": node.name}, value(node.server)) for node in seen.status.reachable)
 
 
-def _vitals(value: Callable[[Vitals], float]) -> Callable[[Seen], Samples]:
+def _vitals(value: Callable[[Vitals], float]) -> Callable[[Snapshot], Samples]:
     return lambda seen: (({"node": name}, value(vitals)) for name, vitals in seen.vitals.items())
 
 
-def _standbys(value: Callable[[Seen, str], float | None]) -> Callable[[Seen], Samples]:
+def _standbys(value: Callable[[Snapshot, str], float | None]) -> Callable[[Snapshot], Samples]:
     """Of each node but the primary, also of one that does not answer."""
 
-    def samples(seen: Seen) -> Samples:
+    def samples(seen: Snapshot) -> Samples:
         primary = seen.status.primary
         others = (node.name for node in seen.status.nodes if node is not primary)
         return (({"node": name}, value(seen, name)) for name in others)
@@ -56,7 +55,7 @@ def _standbys(value: Callable[[Seen, str], float | None]) -> Callable[[Seen], Sa
     return samples
 
 
-def _lag_bytes(seen: Seen, name: str) -> float | None:
+def _lag_bytes(seen: Snapshot, name: str) -> float | None:
     node = seen.status.node(name)
     # A delay that was asked for is none.
     return seen.status.lag_bytes(node) if isinstance(node, Reachable) and not node.server.replay_hold else None
@@ -66,7 +65,7 @@ def _lag_seconds(server: Server) -> float | None:
     return server.lag_seconds if server.role is Role.STANDBY else None
 
 
-def _synchronous(seen: Seen) -> float | None:
+def _synchronous(seen: Snapshot) -> float | None:
     if seen.spec.durability is not Durability.SYNC or not seen.status.primary:
         return None
     senders = seen.status.primary.server.senders
@@ -74,8 +73,8 @@ def _synchronous(seen: Seen) -> float | None:
     return sum(sender.state == "streaming" and sender.sync_state in {"sync", "quorum"} for sender in standbys)
 
 
-def _slots(value: str) -> Callable[[Seen], Samples]:
-    def samples(seen: Seen) -> Samples:
+def _slots(value: str) -> Callable[[Snapshot], Samples]:
+    def samples(seen: Snapshot) -> Samples:
         for node in seen.status.reachable:
             for slot in node.server.slots:
                 yield {"node": node.name, "slot": slot.name}, float(getattr(slot, value))
@@ -83,37 +82,37 @@ def _slots(value: str) -> Callable[[Seen], Samples]:
     return samples
 
 
-def _failovers(seen: Seen) -> Samples:
+def _failovers(seen: Snapshot) -> Samples:
     for who in ("guard", "operator"):
         for outcome in ("done", "failed"):
             yield {"by": who, "outcome": outcome}, seen.failovers.get((who, outcome), 0)
 
 
-def _findings(seen: Seen) -> Samples:
+def _findings(seen: Snapshot) -> Samples:
     for finding in seen.assessment.findings if seen.closer else ():
         yield {"code": finding.code, "severity": str(finding.severity), "node": finding.node or ""}, 1
 
 
-def _disks(value: str) -> Callable[[Seen], Samples]:
-    def samples(seen: Seen) -> Samples:
+def _disks(value: str) -> Callable[[Snapshot], Samples]:
+    def samples(seen: Snapshot) -> Samples:
         for name, place in (seen.closer.disks if seen.closer else {}).items():
             yield {"node": name}, float(getattr(place, value))
 
     return samples
 
 
-def _certificates(seen: Seen) -> Samples:
+def _certificates(seen: Snapshot) -> Samples:
     for name, end in (seen.closer.certificates if seen.closer else {}).items():
         yield {"server": name}, end.timestamp()
 
 
-def _scheduled(seen: Seen) -> bool:
+def _scheduled(seen: Snapshot) -> bool:
     archive = seen.spec.sidecars.get(Archive.name)
     return isinstance(archive, Archive) and bool(archive.times)
 
 
-def _backups(value: str) -> Callable[[Seen], Samples]:
-    def samples(seen: Seen) -> Samples:
+def _backups(value: str) -> Callable[[Snapshot], Samples]:
+    def samples(seen: Snapshot) -> Samples:
         if seen.closer and seen.closer.backups:
             found = getattr(seen.closer.backups, value)
             yield {}, _seconds(found) if isinstance(found, datetime) else found
@@ -121,11 +120,11 @@ def _backups(value: str) -> Callable[[Seen], Samples]:
     return samples
 
 
-def _drill(key: str) -> Callable[[Seen], Samples]:
+def _drill(key: str) -> Callable[[Snapshot], Samples]:
     return _one(lambda seen: seen.closer.drill.get(key) if seen.closer else None)
 
 
-def _pools(column: str) -> Callable[[Seen], Samples]:
+def _pools(column: str) -> Callable[[Snapshot], Samples]:
     return lambda seen: ((pool, float(pool[column])) for pool in (seen.closer.pools if seen.closer else ()))
 
 
@@ -286,7 +285,7 @@ METRICS = (
 )
 
 
-def samples(metric: Metric, seen: Seen) -> Iterator[tuple[list[str], float]]:
+def samples(metric: Metric, seen: Snapshot) -> Iterator[tuple[list[str], float]]:
     """The series of a metric: the values of its labels in their order, and its own."""
     for labels, value in metric.samples(seen):
         if value is not None:

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.operations.cluster import Cluster
+from haop.monitoring.config import Monitoring
 from haop.runtimes.base import Repeatable
-from haop.sidecars.monitoring import Monitoring
 
 TEST, GUARD_ABSENT = "test", "guard-absent"  # the alerts that `drilled` alone provokes
 

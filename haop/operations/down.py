@@ -2,12 +2,12 @@
 
 from collections.abc import Callable
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.guard import process
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold, moved
 from haop.project.audit import audited
 from haop.runtimes.base import Unattended
@@ -39,7 +39,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
         # The engine keeps only the nodes of haop.toml from taking over, so the others stop before the primary.
         by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
-    if guarding.stop(cluster.project) or order:
+    if process.stop(cluster.project) or order:
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
         runtime.down(volumes=False, say=say)

@@ -3,9 +3,9 @@
 import math
 import re
 
+from haop.cluster import Cluster
 from haop.errors import NoPrimary, Refused
 from haop.model.config.spec import Durability, node_image
-from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import rendering

@@ -3,11 +3,10 @@
 from collections.abc import Collection
 from contextlib import suppress
 
+from haop.cluster import Cluster, orphans
 from haop.endpoint import control as endpoint
 from haop.engines.base import Note, Promotion
 from haop.errors import HaopError, Refused
-from haop.operations import orphans
-from haop.operations.cluster import Cluster
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import UNSEEN

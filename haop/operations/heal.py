@@ -1,8 +1,8 @@
 """Remove what an interrupted drill left: its table, its unfinished reports, its record."""
 
+from haop.cluster import Cluster
 from haop.errors import NoPrimary
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
 from haop.postgres import drilling
 from haop.project import intent
 

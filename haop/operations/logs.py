@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import groupby, islice, takewhile
 
+from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.config.hosts import WATCHER
 from haop.model.service import LogLine
-from haop.operations.cluster import Cluster
 from haop.postgres.log import LEVELS
 from haop.project import Event, Project, audit
 from haop.runtimes.base import Unattended

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from haop.cluster import Cluster
 from haop.endpoint import control
 from haop.engines.base import Note, ignored
-from haop.operations import pooler
-from haop.operations.cluster import Cluster
+from haop.pooler import control as pooler
 
 
 @contextmanager

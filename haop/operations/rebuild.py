@@ -4,9 +4,9 @@ from haop.backup import choice
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.engines.base import ignored
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project.audit import audited

@@ -1,7 +1,7 @@
 """`haop rejoin NODE`: make a former primary, or a standby that cannot follow, a standby of the primary."""
 
+from haop.cluster import Cluster
 from haop.engines.base import Note, Rejoining
-from haop.operations.cluster import Cluster
 from haop.project.audit import audited
 from haop.system.progress import UNSEEN
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Collection, Sequence
 
+from haop.cluster import Cluster
 from haop.errors import NoPrimary
 from haop.operations import planned_stop, render, status
-from haop.operations.cluster import Cluster
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from haop.backup import findings as backup_findings
-from haop.control import guarding
+from haop.backup import feature as backup_findings
+from haop.cluster import Cluster, access, disks
 from haop.endpoint import findings as endpoint_findings
+from haop.guard import process
 from haop.model import external_files
 from haop.model.config.sections import ADDRESSES, EXAMPLES
 from haop.model.finding import Finding, Severity
@@ -15,10 +16,8 @@ from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.operations import access, full_disk
-from haop.operations.cluster import Cluster
+from haop.monitoring.config import Monitoring
 from haop.project import guard_hold, intent
-from haop.sidecars.monitoring import Monitoring
 from haop.system.clock import SYSTEM_CLOCK
 
 # Replication problems of the whole cluster. Those of a single node have the node's name.
@@ -57,7 +56,7 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
         )
     findings += (*cluster.engine.findings(status), *_guard(cluster, status), *_drills(cluster), *_told(cluster))
     findings += (*access.findings(cluster, status), *endpoint_findings.findings(cluster, status))
-    findings += (*backup_findings.findings(cluster, status), *full_disk.findings(cluster, status))
+    findings += (*backup_findings.findings(cluster, status), *disks.findings(cluster, status))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
@@ -68,7 +67,7 @@ def _guard(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Whether automatic failover works, if haop.toml enables the guard."""
     if not cluster.guarded or not any(status.reachable):
         return
-    if (guard := guarding.running_guard(cluster.project)) is None:
+    if (guard := process.running_guard(cluster.project)) is None:
         yield Finding(
             code="guard-absent",
             severity=Severity.WARNING,
@@ -76,7 +75,7 @@ def _guard(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             hint="start it: haop up",
         )
         return
-    if problem := guarding.runtime_problem(cluster.project, guard):
+    if problem := process.runtime_problem(cluster.project, guard):
         yield Finding(
             code="guard-no-runtime",
             severity=Severity.ERROR,
@@ -84,14 +83,14 @@ def _guard(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             hint="restart it with this shell's environment: haop up; "
             "under systemd: haop guard uninstall, then haop guard install",
         )
-    if guarding.runs_older_code(guard):
+    if process.runs_older_code(guard):
         yield Finding(
             code="guard-outdated",
             severity=Severity.INFO,
             message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
             hint="restart it: haop up; under systemd: haop guard install",
         )
-    if why := guarding.stalled(cluster.project, guard):
+    if why := process.stalled(cluster.project, guard):
         yield Finding(
             code="guard-stalled",
             severity=Severity.WARNING,

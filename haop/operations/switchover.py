@@ -1,9 +1,9 @@
 """`haop switchover`: move the primary role to a standby, without data loss."""
 
+from haop.cluster import Cluster
 from haop.engines.base import Note, Switch
 from haop.errors import NoPrimary
 from haop.operations import planned_stop, status
-from haop.operations.cluster import Cluster
 from haop.system.progress import Progress
 
 

@@ -8,24 +8,19 @@ from typing import TypeAlias
 from haop.backup import folder as repository_folder
 from haop.backup.commands import keep_findings
 from haop.backup.recovery import discard_unplaced
-from haop.control import guarding
+from haop.cluster import Cluster, disks, orphans
 from haop.endpoint import control as endpoint
 from haop.engines.base import Distributed, ignored
-from haop.errors import HaopError, Refused
+from haop.errors import Degraded, HaopError, Refused
+from haop.guard import process
+from haop.model.finding import Finding, Severity
 from haop.model.health import lost
+from haop.model.restarts import Restarts
 from haop.model.service import Service, State
-from haop.operations import (
-    converge,
-    exporter,
-    full_disk,
-    heal,
-    orphans,
-    pooler,
-    programs,
-    render,
-    status,
-)
-from haop.operations.cluster import Cluster
+from haop.monitoring import feature
+from haop.operations import heal, render, status
+from haop.operations import restart as restarts
+from haop.pooler import control
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.runtimes.base import KeepsData
@@ -33,6 +28,8 @@ from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
 Consent: TypeAlias = Callable[[Sequence[str]], bool]
+
+_RESTART_NEEDED = "restart-needed"
 
 
 def refuse(_plan: Sequence[str]) -> bool:
@@ -80,7 +77,7 @@ def up(
     outdated = cluster.runtime.create(services, progress.step)
     repository_folder.check_on_host(cluster)
     orphans.silence(cluster, left)
-    with audited(cluster.project, "up") as outcome, full_disk.reported(cluster):
+    with audited(cluster.project, "up") as outcome, disks.reported(cluster):
         outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
         if intent.read(cluster.project):
             with progress.step("clean up after the interrupted command"):
@@ -92,15 +89,15 @@ def up(
             engine.record_hosts(forget_silent=prune)
         watch(cluster, progress)
         endpoint.await_primary(cluster)
-        pooler.prepare(cluster)
-        exporter.prepare(cluster)
+        control.prepare(cluster)
+        feature.prepare(cluster)
         discard_unplaced(cluster, progress)
-        assessment = converge.restart(cluster, outdated, progress, consent)
-        if not any(finding.code == converge.NEEDED for finding in assessment.findings):
-            programs.remember(cluster.project)  # else the next `haop up` reports the changed programs again
+        assessment = _restart_outdated(cluster, outdated, progress, consent)
+        if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
+            render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         # These leave the health, and with it the exit code, as it is.
         warnings = orphans.findings(() if prune else left)
-        warnings += (*pooler.findings(cluster), *keep_findings(cluster.project.spec))
+        warnings += (*control.findings(cluster), *keep_findings(cluster.project.spec))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
@@ -152,9 +149,62 @@ def watch(cluster: Cluster, progress: Progress) -> None:
     project = cluster.project
     if guard_hold.down_since(project):
         guard_hold.resume(project)
-    guard = guarding.running_guard(project)
-    is_working = guard is not None and guarding.works(project, guard)
-    if cluster.guarded == is_working and guarding.is_current(project, guard):
+    guard = process.running_guard(project)
+    is_working = guard is not None and process.works(project, guard)
+    if cluster.guarded == is_working and process.is_current(project, guard):
         return
     with progress.step("start the guard" if cluster.guarded else "stop the guard"):
-        (guarding.ensure if cluster.guarded else guarding.stop)(project)
+        (process.ensure if cluster.guarded else process.stop)(project)
+
+
+def _restart_outdated(
+    cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Callable[[Sequence[str]], bool]
+) -> status.Assessment:
+    """Restart what needs it, if `consent` allows that; else return a finding."""
+    beside = cluster.project.spec.sidecars
+    if unnoticed := [name for name in outdated if name in beside and not beside[name].serves]:
+        restarts.sidecars(cluster, unnoticed, progress)
+        outdated = [name for name in outdated if name not in unnoticed]
+    changes = cluster.engine.pending(outdated)
+    if not changes:
+        return status.observe(cluster)
+    if not consent(_restart_plan(cluster, changes)):
+        assessment = status.observe(cluster)
+        return replace(assessment, findings=(*assessment.findings, _restart_needed(changes)))
+    nodes = {node.name for node in cluster.project.spec.nodes}
+    if nodes & changes.waiting:
+        restarts.rolling(cluster, progress, outdated, only=changes.waiting)
+    if sidecars := [name for name in outdated if name not in nodes]:
+        restarts.sidecars(cluster, sidecars, progress)
+    if left := cluster.engine.pending():
+        raise Degraded(f"still needs a restart: {'; '.join(left.summary())}", hint="haop restart --rolling")
+    return status.observe(cluster)
+
+
+def _restart_plan(cluster: Cluster, changes: Restarts) -> tuple[str, ...]:
+    spec, observed = cluster.project.spec, cluster.engine.observe()
+    nodes = frozenset(node.name for node in spec.nodes)
+    primary = observed.primary.name if observed.primary else "the primary"
+    lines = list(changes.summary())
+    if changes.primary_first(nodes):
+        first = [f"the primary {primary} in place"] if changes.settings.get(primary) else []
+        others = sorted({*changes.nodes} - {primary})
+        lines.append(f"restart {'; then '.join([*first, *([', '.join(others)] if others else [])])}")
+    elif names := nodes & changes.waiting:
+        standbys = sorted(names - {primary})
+        steps = [f"restart {', '.join(standbys)}"] if standbys else []
+        lines.append(
+            "; ".join([*steps, *([f"switch over; restart {primary} as a standby"] if primary in names else [])])
+        )
+        lines += ["then restart in place for lowered settings, the new primary first"] if changes.lowers else []
+    sidecars = [name for name in changes.outdated if name not in nodes]
+    return (*lines, *([f"restart {', '.join(sidecars)}"] if sidecars else []))
+
+
+def _restart_needed(changes: Restarts) -> Finding:
+    return Finding(
+        code=_RESTART_NEEDED,
+        severity=Severity.INFO,
+        message=f"not yet in effect: {'; '.join(changes.summary())}",
+        hint="restart one node after the other: haop up --yes",
+    )

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any, Self
 
 from haop.errors import BadConfiguration, Refused
+from haop.features import KINDS
 from haop.model.authentication import derived_password
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, nearest
 from haop.project import event_log
-from haop.sidecars.registry import KINDS
 from haop.system import privileges
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"

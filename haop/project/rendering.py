@@ -9,14 +9,14 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from haop.backup.config import Archive
+from haop.features import KINDS
 from haop.model import session
 from haop.model.config.parameters import OWN_PARAMETERS
 from haop.model.config.sections import layout
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
 from haop.model.sync_standby_names import quorum
-from haop.sidecars.backup import Archive
-from haop.sidecars.registry import KINDS
 from haop.system.resources import shipped
 
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.

@@ -9,10 +9,10 @@ import pytest
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import State
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until

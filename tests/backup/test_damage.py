@@ -12,12 +12,12 @@ import pytest
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
 from tests import support
 from tests.backup.support import (
     archived,

@@ -7,9 +7,9 @@ import pytest
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

@@ -17,8 +17,8 @@ from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from tests import support

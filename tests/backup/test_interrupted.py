@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take, write

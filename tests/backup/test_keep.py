@@ -8,11 +8,11 @@ import time
 
 import pytest
 
+from haop.backup.config import Archive
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.model.config.table import Table
-from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.sidecars.backup import Archive
 from tests import support
 from tests.backup.support import archived, repository, take, with_repository
 

@@ -16,12 +16,12 @@ import pytest
 
 from haop.backup import commands as backup
 from haop.backup.choice import Target
+from haop.backup.config import Offsite
 from haop.backup.repository import Health
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.project import load
-from haop.sidecars.offsite import Offsite
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store

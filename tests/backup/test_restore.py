@@ -8,8 +8,8 @@ import pytest
 
 from haop.backup.choice import Target
 from haop.backup.restore import Restoring, plan
+from haop.cluster import Cluster
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import BadConfiguration
-from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

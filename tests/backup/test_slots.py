@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived

@@ -7,7 +7,7 @@ from dataclasses import replace
 import psycopg
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, take
 from tests.conftest import Haop

@@ -10,8 +10,8 @@ import pytest
 
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
+from haop.cluster import Cluster
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from haop.backup.choice import Target
+from haop.cluster import Cluster
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.sync_standby_names import ARCHIVE
 from haop.operations import failover, status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected

@@ -16,8 +16,8 @@ import pytest
 import typer.main
 
 from haop.cli.app import app
+from haop.cluster import Cluster
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.operations.cluster import Cluster
 from haop.postgres.binaries import Installation, installation
 from haop.project import load
 from haop.runtimes.local import preflight

@@ -24,12 +24,12 @@ import haop as package
 from haop.cli import healing
 from haop.cli.app import app
 from haop.cli.cluster import consent
+from haop.cluster import Cluster
+from haop.features import KINDS
 from haop.model.config.spec import ClusterSpec
-from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login
 from haop.project import intent, load
-from haop.sidecars.registry import KINDS
-from haop.sidecars.web import Web
+from haop.web.config import Web
 from tests import support
 from tests.conftest import RUNTIMES, Haop, require_compose
 

@@ -21,7 +21,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import psycopg
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.postgres.binaries import installation
 from haop.project import load
 from haop.system.waiting import wait_until

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from haop.operations import demo_web
 from haop.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
+from haop.web import demo
 from tests import support
 from tests.conftest import Haop
 
@@ -100,7 +100,7 @@ def test_kept_it_says_in_its_last_line_how_to_end_both(folder: Path) -> None:
 @pytest.mark.quick
 def test_without_django_or_gunicorn_nothing_is_begun(folder: Path, haop: Haop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
-    monkeypatch.setattr(demo_web, "find_spec", lambda _: None)
+    monkeypatch.setattr(demo, "find_spec", lambda _: None)
     done = haop("demo", "--web")
     assert (done.code, done.out) == (2, "")
     assert done.err == (

@@ -25,13 +25,13 @@ from typer.testing import CliRunner
 
 from haop.cli import console
 from haop.cli.app import app
+from haop.connect import psql
 from haop.errors import HaopError
+from haop.features import KINDS
 from haop.model.config.spec import ClusterSpec
-from haop.operations import psql
 from haop.postgres import binaries
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.local.runtime import LocalRuntime
-from haop.sidecars.registry import KINDS
 from haop.system import priority
 from tests.conftest import RUNTIMES, SEED
 

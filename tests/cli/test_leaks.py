@@ -17,7 +17,7 @@ from urllib.parse import quote
 import dotenv
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.compose import stacks

@@ -13,7 +13,7 @@ from typing import Any
 import psutil
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import guard_hold, locks
 from tests import support
 from tests.conftest import Haop

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.operations import discarded_wal
+from haop.operations import salvage
 from haop.project import Project, load
 from tests import support
 from tests.conftest import Haop
@@ -46,7 +46,7 @@ def test_what_is_kept_is_listed_the_oldest_first(shop: Project, haop: Haop) -> N
 
 def test_only_what_was_named_is_removed_and_only_when_confirmed(shop: Project, haop: Haop) -> None:
     def names() -> list[str]:
-        return [kept.name for kept in discarded_wal.listed(shop)]
+        return [kept.name for kept in salvage.listed(shop)]
 
     before = names()
     for refused in (

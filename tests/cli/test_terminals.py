@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests import support
 from tests.findings import assert_succeeded
 

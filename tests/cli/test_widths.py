@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 import pytest
 from rich.console import Console, RenderableType
 
+from haop.check.results import Check, Checked, Outcome
 from haop.cli import check_table, drill_report, tables
 from haop.drills.catalogue import drills
 from haop.drills.series import Series
-from haop.model.checking import Check, Checked, Outcome
 from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.model.health import Health
 from haop.model.server import Sender

@@ -10,9 +10,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from haop.cluster import Cluster
 from haop.operations import render
 from haop.operations import up as operation
-from haop.operations.cluster import Cluster
 from haop.operations.status import Assessment
 from haop.project import load
 from haop.system.waiting import wait_until

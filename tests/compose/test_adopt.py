@@ -13,8 +13,8 @@ import psycopg
 import pytest
 from psycopg import conninfo
 
-from haop.docker import foreign
-from haop.model import adoption
+from haop.adoption import container as foreign
+from haop.adoption import types
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import ask, docker, loaded
@@ -245,7 +245,7 @@ def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> Non
         (data / "18" / "haop" / "standby.signal").unlink()
         kept(haop, project, name, str(data))
         assert (data / "18" / "haop" / "PG_VERSION").read_text().strip() == "18"
-        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [adoption.NOTE]
+        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [types.NOTE]
 
 
 def test_what_cannot_be_adopted_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:

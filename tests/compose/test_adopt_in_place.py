@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 
 import psycopg
 
-from haop.docker import application
+from haop.adoption import container
 from haop.errors import HaopError
 from haop.system.programs import run
 from tests import support
@@ -161,7 +161,7 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
             raise HaopError("interrupted")
 
         with monkeypatch.context() as patch:
-            patch.setattr(application, "start", interrupted)
+            patch.setattr(container, "start", interrupted)
             failed = stack.adopt(haop, "--passfile", str(folder / "passwords"))
         assert (failed.code, "resume: haop adopt db" in failed.err) == (1, True), failed
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
@@ -188,7 +188,7 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         assert (done := haop("check")).code == 0, done
 
         with monkeypatch.context() as patch:
-            patch.setattr(application, "start", lambda *_: run(("false",)))
+            patch.setattr(container, "start", lambda *_: run(("false",)))
             assert haop("adopt", "--undo", "--yes").code == 1
         assert ((done := haop("up")).code, "haop adopt --undo" in done.err) == (2, True), done
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from tests import support
 from tests.cli.test_bad_input import Refusals, edit, snapshot
 from tests.compose import stacks

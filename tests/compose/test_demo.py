@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.operations import render
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

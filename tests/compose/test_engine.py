@@ -15,11 +15,11 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.execution import run_inside
 from haop.errors import HaopError
 from haop.model.config.sections import layout
-from haop.operations.cluster import Cluster
 from tests import support
 from tests.conftest import Haop, require_compose
 

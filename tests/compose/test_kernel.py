@@ -12,12 +12,12 @@ from uuid import uuid4
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.docker import containers, kernel
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.operations import failover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.system.waiting import wait_until

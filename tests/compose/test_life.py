@@ -17,11 +17,11 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.model.health import Health
 from haop.model.service import State
 from haop.model.status import Reachable
-from haop.operations.cluster import Cluster
 from haop.operations.render import refresh
 from haop.project import load
 from haop.system.waiting import wait_until

@@ -2,8 +2,8 @@
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

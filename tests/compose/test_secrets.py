@@ -15,11 +15,11 @@ import psycopg
 import pytest
 import redis
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import NODES_AT_LEAST, NODES_AT_MOST
 from haop.operations import render
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.postgres.errors import first_response
 from haop.system.waiting import wait_until
 from tests import support
@@ -243,7 +243,7 @@ TOKEN = "${{POSTGRES_PASSWORD}}"
 @pytest.mark.parametrize("redis", ["true", "false"], ids=["redis", "no-redis"])
 @pytest.mark.parametrize("nodes", [NODES_AT_LEAST, 3, NODES_AT_MOST])
 def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes: int, redis: str, web: str) -> None:
-    root = initialise(folder / "shop", Wishes(runtime="compose", nodes=nodes, first_port=20000)).project.root
+    root = initialise(folder / "shop", InitOptions(runtime="compose", nodes=nodes, first_port=20000)).project.root
     toml = (root / "haop.toml").read_text().partition("\n[compose]")[0] + OPTIONS.format(redis=redis)
     (root / "haop.toml").write_text(toml + (WEB.format(secrets=web) if web else ""))
     cluster = stacks.loaded(root)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

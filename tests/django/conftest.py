@@ -5,10 +5,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
@@ -56,7 +56,7 @@ def _prepared(*, guard: bool) -> Iterator[Cluster]:
 def shop(guarded: Cluster) -> Cluster:
     """With a guard, which replaces a primary that is gone."""
     make_whole(guarded)
-    assert guarding.running_guard(guarded.project)
+    assert process.running_guard(guarded.project)
     return guarded
 
 

@@ -19,8 +19,8 @@ from urllib.parse import quote, urlencode
 
 import psycopg
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import django
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests import support
 from tests.django.serving import REPOSITORY, urls
 

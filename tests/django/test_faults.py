@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.operations import switchover
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support

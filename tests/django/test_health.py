@@ -17,8 +17,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as some
 
+from haop.cluster import Cluster
 from haop.engines.base import ignored
-from haop.operations.cluster import Cluster
 from haop.system.progress import UNSEEN
 from haop.system.waiting import wait_until
 from tests import support

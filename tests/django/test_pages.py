@@ -12,7 +12,7 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support

@@ -12,7 +12,7 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 
 from haop.django import databases
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from tests.django.serving import REPOSITORY
 
 pytestmark = pytest.mark.quick
@@ -66,7 +66,7 @@ def test_files_come_before_variables(monkeypatch: pytest.MonkeyPatch, folder: Pa
 
 
 def test_a_project_of_haop_says_it_all(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    wishes = Wishes(
+    wishes = InitOptions(
         name="shop", nodes=3, postgres=None, durability="async", database="lab", runtime="local", first_port=7000
     )
     project = initialise(folder / "shop", wishes).project

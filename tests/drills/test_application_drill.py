@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills import pages as page_clients
 from haop.drills import past
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
 from haop.errors import NoPrimary
-from haop.operations.cluster import Cluster
 from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop

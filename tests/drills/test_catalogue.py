@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills.catalogue import drills, find, require_known
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Word
@@ -14,7 +15,6 @@ from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import intent
 from haop.runtimes.local import processes

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills import precautions
-from haop.operations.cluster import Cluster
 from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills import ledger_file, past
 from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
@@ -19,8 +20,7 @@ from haop.drills.workload import Workload
 from haop.errors import NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
-from haop.operations.discarded_wal import segments
+from haop.operations.salvage import segments
 from haop.postgres import drilling
 from haop.project import intent
 from haop.system.waiting import wait_until

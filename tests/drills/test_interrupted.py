@@ -18,13 +18,13 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
+from haop.cluster import Cluster
 from haop.drills import past
 from haop.drills.catalogue import drills, find
 from haop.drills.run import DrillRun
 from haop.model.health import Health
 from haop.model.service import Problem, State
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import intent
 from haop.system.programs import run

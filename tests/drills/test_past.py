@@ -12,6 +12,7 @@ import pytest
 from rich.console import Console
 
 from haop.cli import drill_report
+from haop.cluster import Cluster
 from haop.drills import export, past, repeat, series
 from haop.drills.application import Application
 from haop.drills.catalogue import find
@@ -21,7 +22,6 @@ from haop.drills.report import NOTES, Event, Promoter, Report, store
 from haop.drills.run import DrillRun
 from haop.drills.verdict import Verdict, Word
 from haop.errors import NoPrimary
-from haop.operations.cluster import Cluster
 from haop.project import intent
 from tests import support
 from tests.conftest import Haop

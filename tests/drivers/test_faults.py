@@ -7,8 +7,8 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.endpoint import addresses
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require

@@ -8,9 +8,9 @@ from urllib.parse import quote
 
 import pytest
 
-from haop.model.dsn import UNPREPARED
-from haop.operations.cluster import Cluster
-from haop.operations.dsn import ROUTES
+from haop.cluster import Cluster
+from haop.connect.dsn import ROUTES
+from haop.connect.formats import UNPREPARED
 from haop.project import certificates, load
 from tests import support
 from tests.conftest import MAJORS, Haop, require

@@ -14,10 +14,10 @@ import psutil
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.endpoint.addresses import address
 from haop.model.service import State
 from haop.operations import rebuild, status, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import guard_hold, load
 from haop.system.waiting import wait_until

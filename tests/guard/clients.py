@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import psycopg
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 from tests import support

@@ -6,11 +6,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
+from haop.guard import process
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
@@ -32,7 +32,7 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     guard_hold.resume(shared.project)
     with guard_hold.hold(shared.project, "up"):
         assert up(shared, Quiet()).health is Health.HEALTHY
-    assert guarding.running_guard(shared.project)
+    assert process.running_guard(shared.project)
     await_watching(shared)
     yield shared
     await_whole(shared)

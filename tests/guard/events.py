@@ -1,6 +1,6 @@
 """What the guard has recorded."""
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 
 

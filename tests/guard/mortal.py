@@ -7,12 +7,12 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.engines.base import Note, Promotion
 from haop.engines.streaming.guard_actions import StreamingKeeper
-from haop.guard.guard import Guard
+from haop.guard import process
+from haop.guard.loop import Guard
 from haop.model.service import Service
-from haop.operations.cluster import Cluster
 from haop.project import load
 
 
@@ -53,5 +53,5 @@ if __name__ == "__main__":
     type(cluster.engine).keeper = property(Mortal)  # type: ignore[assignment,method-assign]
     if sys.argv[2] in {"readmitted", "started"}:
         dies_starting(cluster)
-    with guarding.hold_lock(cluster.project) as lock:
+    with process.hold_lock(cluster.project) as lock:
         Guard(cluster, lock).run(threading.Event())

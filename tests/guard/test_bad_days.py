@@ -7,11 +7,11 @@ from collections.abc import Callable
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
+from haop.guard import process
 from haop.model.service import Service, State
 from haop.operations import rebuild
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.runtimes.base import Partitionable
 from haop.system.waiting import wait_until
@@ -149,11 +149,11 @@ def test_both_die_with_the_guard_and_whoever_comes_back_first_nothing_is_lost(sh
     """The machine is started again: nothing runs, and a guard begins."""
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as at_work:
-        guarding.stop(shop.project)
+        process.stop(shop.project)
         support.crash(shop)
         early = old if first == "primary" else standby
         shop.runtime.start(shop.services()[early])
-        guarding.ensure(shop.project)
+        process.ensure(shop.project)
         at_work.await_writes()
         await_whole(shop)
     assert not at_work.lost()
@@ -202,10 +202,10 @@ def test_a_wall_clock_that_jumps_changes_nothing(shop: Cluster) -> None:
 
 
 def test_a_second_guard_refuses(shop: Cluster) -> None:
-    there = guarding.running_guard(shop.project)
+    there = process.running_guard(shop.project)
     assert there
     by_hand = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "guard", "run")
-    for argv in (by_hand, guarding.argv(shop.project)):
+    for argv in (by_hand, process.argv(shop.project)):
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 2
         assert f"process {there.pid}" in done.stderr

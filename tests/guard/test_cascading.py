@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.operations import rejoin
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -40,7 +40,7 @@ def shop(three: Cluster) -> Cluster:
 def unwatched(cluster: Cluster) -> Cluster:
     """Whole, and its guard does not work yet."""
     up(cluster, Quiet())
-    guarding.stop(cluster.project)
+    process.stop(cluster.project)
     return cluster
 
 
@@ -48,7 +48,7 @@ def unwatched(cluster: Cluster) -> Cluster:
 def test_the_guard_leads_a_standby_to_the_primary(shop: Cluster, slot: bool) -> None:
     primary, near, far = names(shop)
     follow(shop, far, near, slot=slot)
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)
     wait_until(lambda: shop.engine.observe().streams(far), deadline=60, waiting_for="it to stream from the primary")
     assert upstream(shop, far) == shop.runtime.endpoint(primary, peers=True).port
 
@@ -56,7 +56,7 @@ def test_the_guard_leads_a_standby_to_the_primary(shop: Cluster, slot: bool) -> 
 def test_the_guard_leads_a_standby_that_lets_nobody_in_to_the_primary(shop: Cluster) -> None:
     _, near, far = names(shop)
     leave_inconsistent(shop, far, near)
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)
     wait_until(lambda: shop.engine.observe().streams(far), deadline=90, waiting_for="it to stream from the primary")
 
 

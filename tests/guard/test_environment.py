@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 import haop
-from haop.control import guarding
+from haop.guard import process
 from haop.operations import status
 from haop.operations.up import watch
 from haop.postgres.binaries import installation
@@ -51,12 +51,12 @@ def empty_docker(path):
 
 
 def start_guard(cluster, **environment):
-    guarding.stop(cluster.project)
+    process.stop(cluster.project)
     with pytest.MonkeyPatch.context() as patch:
         for name, value in environment.items():
             patch.setenv(name, value)
         watch(cluster, Quiet())
-    return guarding.running_guard(cluster.project)
+    return process.running_guard(cluster.project)
 
 
 def guard_findings(cluster):
@@ -64,14 +64,14 @@ def guard_findings(cluster):
 
 
 def assert_reported_and_replaced(cluster, haop, reason):
-    root, before = str(cluster.project.root), guarding.running_guard(cluster.project)
+    root, before = str(cluster.project.root), process.running_guard(cluster.project)
     (finding,) = wait_until(lambda: guard_findings(cluster), deadline=40, pause=0.3, waiting_for="a finding")
     assert (finding.code, finding.severity) == ("guard-no-runtime", "error")
     assert reason in finding.message
     assert [haop("-C", root, *command).code for command in (("status",), ("guard", "status"))] == [3, 3]
     assert "cannot fail over" in haop("-C", root, "guard", "status").out
     assert haop("-C", root, "up").code == 0
-    assert guarding.running_guard(cluster.project).pid != before.pid
+    assert process.running_guard(cluster.project).pid != before.pid
 
 
 @only_local  # the same code starts it on both runtimes
@@ -93,7 +93,7 @@ def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypat
     monkeypatch.chdir(folder)
     guard = start_guard(shared, **wanted, DOCKER_CONFIG="docker", OTHER_TOKEN="secret")
     found = psutil.Process(guard.pid).environ()
-    guarding.stop(shared.project)
+    process.stop(shared.project)
     assert {name: found.get(name) for name in wanted} == wanted
     assert found["DOCKER_CONFIG"] == str(folder / "docker")
     assert "OTHER_TOKEN" not in found
@@ -104,7 +104,7 @@ def test_up_replaces_a_guard_that_uses_other_programs(shared, monkeypatch):
     before = start_guard(shared)
     monkeypatch.setenv("HAOP_PG_BINDIR", str(installation(shared.project.spec.postgres).bindir))
     watch(shared, Quiet())
-    after = guarding.running_guard(shared.project)
+    after = process.running_guard(shared.project)
     assert after.pid != before.pid
     assert psutil.Process(after.pid).environ()["HAOP_PG_BINDIR"] == os.environ["HAOP_PG_BINDIR"]
 
@@ -158,7 +158,7 @@ def test_status_reports_a_guard_of_the_first_releases(shared, haop):
 )
 def test_which_code_is_older(version, elsewhere, modified, older):
     package = "/elsewhere/haop" if elsewhere else haop.__path__[0]
-    guard = guarding.GuardProcess(
+    guard = process.GuardProcess(
         pid=1, process=None, since="", runs_with="", version=version, package=package, modified=modified
     )
-    assert guarding.runs_older_code(guard) is older
+    assert process.runs_older_code(guard) is older

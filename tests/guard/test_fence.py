@@ -1,7 +1,7 @@
 """The guard holds fences: what serves the data of a fenced node is ended, paused or not."""
 
+from haop.cluster import Cluster
 from haop.operations import failover
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support

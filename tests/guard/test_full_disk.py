@@ -3,9 +3,9 @@
 import psycopg
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.operations.cluster import Cluster
+from haop.guard import process
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -34,7 +34,7 @@ def test_a_full_disk_ends_the_primary_and_nothing_else(runtime: str) -> None:
                 await_whole(shop)
                 assert support.primary_of(shop) == new
             assert not at_work.lost()
-            guarding.stop(shop.project)
+            process.stop(shop.project)
             shop.runtime.kill("db1")
             fill(shop, "db1")  # PostgreSQL left room as it ended; now there is none
             support.streaming(shop).data.fence("db1")
@@ -57,14 +57,14 @@ def test_a_full_disk_of_the_project_does_not_keep_the_guard_from_its_work(runtim
         pytest.skip(problem)
     with support.folder() as folder, small_project(runtime, folder) as shop:
         up(shop, Quiet())
-        before, old = guarding.running_guard(shop.project), support.primary_of(shop)
+        before, old = process.running_guard(shop.project), support.primary_of(shop)
         await_watching(shop)
         with clients(shop) as at_work:
             filler = fill_folder(shop.project.state)
             shop.runtime.kill(old)
             await_primary(shop, but=old)
             at_work.await_writes()
-            assert guarding.running_guard(shop.project) == before
+            assert process.running_guard(shop.project) == before
             for file in filler:
                 file.unlink()
             assert "fenced" in await_event(shop, "guard failover")
@@ -79,17 +79,17 @@ def test_a_full_disk_of_a_standby_does_not_end_the_guard(runtime: str) -> None:
         shop = support.make_project(folder / "shop", runtime=runtime, guard=True)
         with small_disks(shop, ["db2"], folder):
             up(shop, Quiet())
-            before = guarding.running_guard(shop.project)
+            before = process.running_guard(shop.project)
             await_watching(shop)
             assert support.primary_of(shop) == "db1"
             fill(shop, "db2")
             shop.runtime.kill("db2")
             # It cannot be started, or ends again at once.
             wait_until(lambda: tried(shop), deadline=60, waiting_for="the guard to bring it back")
-            assert guarding.running_guard(shop.project) == before
+            assert process.running_guard(shop.project) == before
             clear(shop, "db2")
             await_whole(shop)
-            assert guarding.running_guard(shop.project) == before
+            assert process.running_guard(shop.project) == before
 
 
 def tried(cluster: Cluster) -> bool:

@@ -1,10 +1,10 @@
 """A guard may be quicker than the drill that watches it."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.kill import Kill
 from haop.drills.run import DrillRun
 from haop.drills.stage import Stage
 from haop.drills.verdict import Word
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests.support import Quiet
 

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.engines.streaming import following
 from haop.errors import HaopError
+from haop.guard import process
 from haop.operations import failover, rebuild, rejoin, status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -33,7 +33,7 @@ def test_who_waits_for_what_is_lost_is_told_to_need_a_clone(shop: Cluster, by: s
     """It cannot be rewound either: pg_rewind reads that WAL, too."""
     near, far = lose(shop)
     if by == "guard":
-        guarding.ensure(shop.project)
+        process.ensure(shop.project)
     elif by == "up":
         assert far in {found.node for found in up(shop, Quiet()).findings}
     else:

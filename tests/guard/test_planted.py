@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-from haop.control import guarding
-from haop.operations import unit
+from haop.guard import process, systemd
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -18,8 +17,8 @@ def test_no_module_of_the_project_is_imported(folder: Path) -> None:
     for name in PLANTED:
         (root / f"{name}.py").write_text(f"open({str(canary)!r}, 'a').write({name!r})\nraise SystemExit('planted')\n")
     with support.running(cluster):
-        there = wait_until(lambda: guarding.running_guard(cluster.project), deadline=30, waiting_for="a guard")
+        there = wait_until(lambda: process.running_guard(cluster.project), deadline=30, waiting_for="a guard")
         assert canary.read_text() == ""
         assert Path(f"/proc/{there.pid}/cwd").readlink() == Path("/")
-    assert "WorkingDirectory=/\n" in unit.text(cluster.project)
-    assert '"-P"' in unit.text(cluster.project)
+    assert "WorkingDirectory=/\n" in systemd.text(cluster.project)
+    assert '"-P"' in systemd.text(cluster.project)

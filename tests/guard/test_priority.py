@@ -11,9 +11,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from haop.control import guarding
-from haop.guard.guard import Guard
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
+from haop.guard import process
+from haop.guard.loop import Guard
 from haop.system import priority
 from haop.system.waiting import wait_until
 from tests import support
@@ -83,14 +83,14 @@ def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
 ) -> None:
     """The lateness is a fake: a machine that is so busy would break the other tests."""
     monkeypatch.setattr(shop.runtime, "frozen", lambda _: False)  # it only does not answer
-    guarding.stop(shop.project)
+    process.stop(shop.project)
     old, until, late = support.primary_of(shop), threading.Event(), [1.0]
-    with guarding.hold_lock(shop.project) as lock:
+    with process.hold_lock(shop.project) as lock:
         thread = threading.Thread(target=Guard(shop, lock, lambda: late[0]).run, args=(until,))
         thread.start()
         try:
             wait_until(
-                lambda: [guarding.last_status(shop.project)[key] for key in ("pid", "primary")] == [os.getpid(), old],
+                lambda: [process.last_status(shop.project)[key] for key in ("pid", "primary")] == [os.getpid(), old],
                 deadline=60,
                 waiting_for="the guard to see the primary",
             )
@@ -102,4 +102,4 @@ def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
         finally:
             until.set()
             thread.join()
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)

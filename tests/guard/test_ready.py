@@ -1,6 +1,6 @@
 """The session that the guard keeps for a failover."""
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.conftest import await_primary

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.django.connection import ClusterConnection
 from haop.django.outages import ConnectionDenied
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require

@@ -6,7 +6,7 @@ import time
 import psutil
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from haop.runtimes.local import processes
 from haop.system import pids

@@ -14,19 +14,17 @@ from typing import Any
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.guard.acts import Acts
-from haop.guard.decide import decide
-from haop.guard.decisions import Decision, FailOver
-from haop.guard.guard import Guard
+from haop.guard import process
+from haop.guard.actions import Acts
+from haop.guard.decide import Decision, FailOver, decide
+from haop.guard.loop import Guard
 from haop.guard.observations import Answer, Look
-from haop.guard.probes import Probes
+from haop.guard.probes import ProbeConnection, Probes, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
-from haop.postgres.probing import ProbeConnection, try_connect
 from haop.project import intent
 from haop.system import pids
 from haop.system.waiting import wait_until
@@ -42,9 +40,9 @@ from tests.support import Quiet
 @contextmanager
 def watching(cluster: Cluster) -> Iterator[None]:
     """A guard in this process, whose functions can be made to fail; the other one has ended."""
-    guarding.stop(cluster.project)
+    process.stop(cluster.project)
     until = threading.Event()
-    with guarding.hold_lock(cluster.project) as lock:
+    with process.hold_lock(cluster.project) as lock:
         made = Guard(cluster, lock)
         thread = threading.Thread(target=made.run, args=(until,))
         thread.start()
@@ -57,12 +55,12 @@ def watching(cluster: Cluster) -> Iterator[None]:
             thread.join()
             print("it saw", told(cluster))
             lock.release()
-            guarding.ensure(cluster.project)
+            process.ensure(cluster.project)
 
 
 def told(cluster: Cluster) -> dict[str, Any]:
-    there = guarding.running_guard(cluster.project)
-    return dict(guarding.status_of(cluster.project, there)) if there else {}
+    there = process.running_guard(cluster.project)
+    return dict(process.status_of(cluster.project, there)) if there else {}
 
 
 def failing(times: int, error: Exception, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -87,7 +85,7 @@ def test_whatever_fails_in_it_it_goes_on_and_fails_over(shop: Cluster, monkeypat
             raise AssertionError(f"a broken invariant: {decision}")
         return decision
 
-    monkeypatch.setattr("haop.guard.guard.decide", broken)
+    monkeypatch.setattr("haop.guard.loop.decide", broken)
     monkeypatch.setattr("haop.guard.probes.try_connect", failing(1, RuntimeError("a bug"), try_connect))
     monkeypatch.setattr(
         ProbeConnection, "ask", failing(2, OSError(errno.EMFILE, os.strerror(errno.EMFILE)), ProbeConnection.ask)
@@ -115,7 +113,7 @@ def test_a_primary_that_answers_again_is_not_replaced_on_old_news(
     """A guard that has never heard it replaces it after 20 s, once there is a candidate: no instant earlier counts."""
     old = support.primary_of(shop)
     late = iter([FailOver(old, "no answer for 30 s", candidate_verified=False)])
-    monkeypatch.setattr("haop.guard.guard.decide", lambda *arguments: next(late, None) or decide(*arguments))
+    monkeypatch.setattr("haop.guard.loop.decide", lambda *arguments: next(late, None) or decide(*arguments))
     with watching(Cluster.of(shop.project)):
         wait_until(lambda: events(shop, "guard failover"), deadline=60, waiting_for="it to be refused")
         assert support.primary_of(shop) == old
@@ -125,32 +123,32 @@ def test_a_primary_that_answers_again_is_not_replaced_on_old_news(
 
 @only_local  # the lock and the process are the same
 def test_a_guard_whose_lock_is_removed_takes_it_again_and_of_two_one_remains(shop: Cluster) -> None:
-    project, before = shop.project, guarding.running_guard(shop.project)
+    project, before = shop.project, process.running_guard(shop.project)
     assert before
     shutil.rmtree(project.state / "guard")
-    wait_until(lambda: guarding.running_guard(project), deadline=30, waiting_for="the guard to take the lock again")
+    wait_until(lambda: process.running_guard(project), deadline=30, waiting_for="the guard to take the lock again")
     assert running(shop) == [before.pid]
     os.kill(before.pid, signal.SIGSTOP)  # so that it cannot be quicker
     shutil.rmtree(project.state / "guard")
-    after = guarding.ensure(project)
+    after = process.ensure(project)
     assert after
     assert {*running(shop)} == {before.pid, after.pid}
     os.kill(before.pid, signal.SIGCONT)
     wait_until(lambda: running(shop) == [after.pid], deadline=30, waiting_for="one of two guards to end")
     os.kill(after.pid, signal.SIGSTOP)
     shutil.rmtree(project.state / "guard")
-    guarding.stop(project)
+    process.stop(project)
     assert not running(shop), "a guard without a lock outlived its end"
-    guarding.ensure(project)
+    process.ensure(project)
 
 
 def running(cluster: Cluster) -> list[int]:
-    return pids.running(guarding.argv(cluster.project)[1:], cluster.project.root)
+    return pids.running(process.argv(cluster.project)[1:], cluster.project.root)
 
 
 @only_local  # the same
 def test_a_guard_that_is_stopped_is_a_finding_and_up_starts_another(shop: Cluster, haop: Haop) -> None:
-    root, before = str(shop.project.root), guarding.running_guard(shop.project)
+    root, before = str(shop.project.root), process.running_guard(shop.project)
     assert before
     assert haop("-C", root, "guard", "status").code == 0
     os.kill(before.pid, signal.SIGSTOP)
@@ -160,7 +158,7 @@ def test_a_guard_that_is_stopped_is_a_finding_and_up_starts_another(shop: Cluste
     assert "stopped by a signal" in shown.out
     assert "guard-stalled" in {code for code, _, _ in assert_all_agree(shop)}
     up(shop, Quiet())
-    after = guarding.running_guard(shop.project)
+    after = process.running_guard(shop.project)
     assert after
     assert after.pid != before.pid
     assert not codes(shop)
@@ -197,7 +195,7 @@ def test_what_waits_for_news_ends_though_it_was_stopped_for_longer_than_it_waits
 
 
 def test_a_healthy_cluster_wakes_no_guard_and_a_node_that_ends_does(shop: Cluster) -> None:
-    guarding.stop(shop.project)
+    process.stop(shop.project)
     until = threading.Event()
     probes = Probes(shop, until, Problems())
     probes.start()
@@ -216,7 +214,7 @@ def test_a_healthy_cluster_wakes_no_guard_and_a_node_that_ends_does(shop: Cluste
         assert time.monotonic() - begun < 30
     finally:
         until.set()
-        guarding.ensure(shop.project)
+        process.ensure(shop.project)
 
 
 def test_a_runtime_that_answers_slowly_keeps_no_node_from_coming_back(

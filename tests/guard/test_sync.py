@@ -9,18 +9,17 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
-from haop.guard.flush_progress import FlushProgress, advance
+from haop.guard import process
+from haop.guard.probes import FlushProgress, ProbeConnection, advance
 from haop.model.server import Role
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.postgres.probing import ProbeConnection
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -114,7 +113,7 @@ def test_a_guard_lets_writes_go_on_without_the_last_standby_and_waits_for_it_aga
     ):
         up(shop, Quiet())
         standby = support.standby_of(shop)
-        assert guarding.running_guard(shop.project)
+        assert process.running_guard(shop.project)
         with clients(shop) as at_work:
             shop.runtime.kill(standby)
             support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # of another version: it refuses to start

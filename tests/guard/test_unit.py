@@ -15,13 +15,13 @@ from typing import get_args
 import psutil
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.guard.acts import Acts
-from haop.guard.decisions import BringBack, Decision
+from haop.guard import process
+from haop.guard import systemd as unit
+from haop.guard.actions import Acts
+from haop.guard.decide import BringBack, Decision
 from haop.guard.problems import Problems
-from haop.operations import unit
-from haop.operations.cluster import Cluster
 from tests import support
 from tests.conftest import Haop
 
@@ -78,20 +78,20 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_the_unit_starts_a_guard_that_is_the_only_one_and_goes_with_it(shop: Cluster, systemd: Path) -> None:
-    before = guarding.running_guard(shop.project)
+    before = process.running_guard(shop.project)
     assert before
     there = unit.install(shop.project)
     assert there.pid != before.pid
-    assert guarding.running_guard(shop.project) == there
+    assert process.running_guard(shop.project) == there
     text = unit.path(shop.project).read_text()
     assert "KillMode=process" in text  # PostgreSQL's processes may be its children
-    assert guarding.ensure(shop.project) == there, "haop up leaves it alone"
-    assert unit.install(shop.project) == guarding.running_guard(shop.project), "twice does no harm"
+    assert process.ensure(shop.project) == there, "haop up leaves it alone"
+    assert unit.install(shop.project) == process.running_guard(shop.project), "twice does no harm"
     assert unit.uninstall(shop.project) == systemd / f"haop-guard-{shop.project.spec.name}.service"
     assert unit.uninstall(shop.project) is None
     assert "disable" in (systemd / "asked").read_text()
-    guarding.stop(shop.project)
-    guarding.ensure(shop.project)
+    process.stop(shop.project)
+    process.ensure(shop.project)
 
 
 def test_its_guard_gets_the_commands_environment_and_no_other_user_reads_it(shop, systemd, monkeypatch):
@@ -110,8 +110,8 @@ def test_its_guard_gets_the_commands_environment_and_no_other_user_reads_it(shop
 
     unit.uninstall(shop.project)
     assert list(systemd.glob("haop-guard-*")) == []
-    guarding.stop(shop.project)
-    guarding.ensure(shop.project)
+    process.stop(shop.project)
+    process.ensure(shop.project)
 
 
 def test_a_unit_without_environment_file_is_completed_and_an_edited_file_is_kept(shop, systemd):
@@ -138,8 +138,8 @@ def test_variables_that_the_guard_does_not_need_do_not_prevent_the_unit(shop, sy
     guard = unit.install(shop.project)
     assert not {"DOCKER_AUTH_CONFIG", "DOCKER_NOTE"} & psutil.Process(guard.pid).environ().keys()
     unit.uninstall(shop.project)
-    guarding.stop(shop.project)
-    guarding.ensure(shop.project)
+    process.stop(shop.project)
+    process.ensure(shop.project)
 
 
 def test_a_unit_that_somebody_has_edited_is_left_alone(shop: Cluster, systemd: Path) -> None:
@@ -159,7 +159,7 @@ def test_a_unit_that_systemd_does_not_take_is_gone_again(shop: Cluster, systemd:
     with pytest.raises(CommandFailed, match="Access denied"):
         unit.install(shop.project)
     assert not unit.path(shop.project).exists()
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)
 
 
 def test_where_no_systemd_runs_it_says_so_and_prints_what_it_would_write(shop: Cluster, haop: Haop) -> None:
@@ -179,10 +179,10 @@ def test_where_no_systemd_runs_it_says_so_and_prints_what_it_would_write(shop: C
 
 def test_a_guard_is_stopped_without_a_question(shop: Cluster, haop: Haop) -> None:
     """Nothing is lost by it; there is no terminal here that could be asked."""
-    assert guarding.running_guard(shop.project)
+    assert process.running_guard(shop.project)
     done = haop("-C", str(shop.project.root), "guard", "stop")
     assert (done.code, done.out.partition(" (")[0]) == (0, "guard stopped"), done
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)
 
 
 def test_what_failed_is_recorded_in_an_operators_words(shop: Cluster) -> None:

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import NoPrimary
+from haop.guard import process
 from haop.model.service import Problem, Service, State
 from haop.operations import restart
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold, intent
 from haop.system.waiting import wait_until
 from tests import support
@@ -29,7 +29,7 @@ from tests.support import Quiet
 @contextmanager
 def guard_that_dies(cluster: Cluster, moment: str) -> Iterator[Callable[[], None]]:
     """It guards the cluster instead of the other; what is given waits for its end."""
-    guarding.stop(cluster.project)
+    process.stop(cluster.project)
     (cluster.project.state / "guard" / "state.json").unlink(missing_ok=True)
     primary = support.primary_of(cluster)
     argv = (sys.executable, str(Path(__file__).with_name("mortal.py")), str(cluster.project.root), moment)
@@ -68,7 +68,7 @@ def sees(cluster: Cluster) -> bool:
 
 def await_all(cluster: Cluster, at_work: Clients) -> None:
     """Another guard completes what there is to complete."""
-    guarding.ensure(cluster.project)
+    process.ensure(cluster.project)
     at_work.await_writes()
     await_whole(cluster)
     assert intent.read(cluster.project) is None

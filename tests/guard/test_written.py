@@ -3,10 +3,10 @@
 import os
 import signal
 
-from haop.control import guarding
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
@@ -24,7 +24,7 @@ def test_a_primary_that_comes_back_with_less_is_told_of(shop: Cluster, haop: Hao
     support.sql(shop, primary, "CREATE TABLE lost AS SELECT generate_series(1, 20000) AS i")
     _, end = _position(shop, primary)
     wait_until(lambda: _written(shop) >= end, deadline=30, waiting_for="the guard to tell what is written")
-    there = guarding.running_guard(shop.project)
+    there = process.running_guard(shop.project)
     assert there
     os.kill(there.pid, signal.SIGKILL)  # the machine lost its power: the next guard knows what this one told
     shop.runtime.kill(primary)
@@ -32,7 +32,7 @@ def test_a_primary_that_comes_back_with_less_is_told_of(shop: Cluster, haop: Hao
     shop.runtime.start(shop.engine.services()[primary])
     assert shop.engine.role_on_disk(primary) is Role.PRIMARY
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
-    guarding.ensure(shop.project)
+    process.ensure(shop.project)
     told = await_event(shop, "guard lost WAL")
     assert told.startswith("flushed up to 0/"), told
     assert told.endswith("bytes of WAL and their commits are lost")
@@ -58,5 +58,5 @@ def _position(cluster: Cluster, node: str) -> tuple[int, Lsn]:
 
 
 def _written(cluster: Cluster) -> Lsn:
-    written = guarding.last_status(cluster.project).get("written") or {}
+    written = process.last_status(cluster.project).get("written") or {}
     return Lsn.parse(str(written.get("lsn", "0/0")))

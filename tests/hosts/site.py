@@ -14,8 +14,8 @@ from pathlib import Path
 
 import psycopg
 
+from haop.cluster import Cluster
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.system.programs import run
 from haop.system.waiting import wait_until

@@ -12,9 +12,9 @@ from typing import Self
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from haop.operations import moving
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes
+from haop.cluster import Cluster
+from haop.operations import move
+from haop.operations.init import InitOptions
 from haop.project import load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
@@ -30,13 +30,13 @@ def succeeded(old: Cluster, where: Path) -> Iterator[Cluster]:
     """
     subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
     address = next(ipaddress.ip_network(subnet.strip()).hosts())  # the engine itself; a new one does not name it yet
-    wishes = Wishes(
+    wishes = InitOptions(
         name=f"{old.project.spec.name}-moved",
         nodes=2,
         first_port=support.free_ports(2, 11000, 500),
         hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
     )
-    config = moving.successor(old, where, wishes).root / "haop.toml"
+    config = move.successor(old, where, wishes).root / "haop.toml"
     config.write_text(support.with_free_port_of_etcd(config.read_text()))
     cluster = Cluster.of(load(where))
     try:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from haop.backup.choice import Target
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, await_archived, repository, restored, take, write
 from tests.conftest import Haop, require_compose

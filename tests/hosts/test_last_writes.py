@@ -2,10 +2,10 @@
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.system.progress import UNSEEN

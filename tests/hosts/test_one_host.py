@@ -16,12 +16,12 @@ from typing import Any
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.patroni.engine import PatroniEngine
 from haop.etcd import https
 from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import actor, guard_hold, load
 from haop.system.clock import moment

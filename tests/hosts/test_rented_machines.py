@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.operations import render
-from haop.operations.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

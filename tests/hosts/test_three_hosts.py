@@ -14,12 +14,12 @@ import pytest
 import yaml
 from psycopg.conninfo import make_conninfo
 
+from haop.cluster import Cluster
 from haop.engines.base import ignored
 from haop.etcd import client
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import intent, load
 from haop.system.programs import run

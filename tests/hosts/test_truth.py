@@ -11,6 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import ConnectionFailed, HostSilent
@@ -18,7 +19,6 @@ from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.finding import Severity
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.runtimes.hosts import ssh

@@ -13,9 +13,9 @@ from typing import Any
 import psutil
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.monitoring import prometheus
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.runtimes.local.processes import port_holder

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.monitoring import prometheus
-from haop.operations.cluster import Cluster
-from haop.sidecars.monitoring import Monitoring
+from haop.monitoring.config import Monitoring
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
@@ -86,7 +86,7 @@ def test_a_dead_alertmanager_and_a_dead_guard_are_named(haop: Haop, shop: Cluste
     shop.runtime.kill(Monitoring.name)
     shop.runtime.start(shop.services()[Monitoring.name])
     await_sight(shop)
-    guarding.stop(shop.project)
+    process.stop(shop.project)
     code, result = drilled(haop, shop, "--heartbeat")
     assert (code, result["word"]) == (5, "inconclusive"), result
     assert "guard" in result["reason"]

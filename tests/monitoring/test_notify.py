@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from haop.control import guarding
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.model.finding import Finding, Severity
-from haop.model.notices import Mood, Notice, of_act, of_findings
-from haop.monitoring import sending
-from haop.operations.cluster import Cluster
+from haop.monitoring import notifications
+from haop.monitoring.notifications import Notice, Severity, of_act, of_findings
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -51,7 +51,7 @@ def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(ru
                 lambda: back in receiver.titles() and back in other.titles(), deadline=120, waiting_for="both messages"
             )
             assert receiver.titles()[1:] == other.titles()[1:] == [f"{name}: {new} is the primary now", back]
-            guarding.stop(shop.project)
+            process.stop(shop.project)
             (shop.project.state / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
             up(shop, Quiet())
             late = f"{name}: the guard started late"
@@ -70,11 +70,11 @@ def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(fold
 
 @pytest.mark.quick
 def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
-    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", Mood.BAD)
-    assert sending.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
+    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", Severity.BAD)
+    assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
     program.write_text('#!/bin/sh\necho "$1|$2" >"$0.told"\n')
     program.chmod(0o700)
-    assert sending.send(1, f"exec://{program}", notice) == ("exec (address 1)", True)
+    assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", True)
     assert program.with_suffix(".told").read_text() == "shop: a title|a $(text)\n"
 
 
@@ -83,7 +83,7 @@ def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
 def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     log = io.StringIO()
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
-    name, received = sending.send(1, url, Notice("a title", "", Mood.BAD))
+    name, received = notifications.send(1, url, Notice("a title", "", Severity.BAD))
     assert not received
     assert "SECRET" not in name + log.getvalue()
 
@@ -96,7 +96,7 @@ def test_what_is_worth_a_message() -> None:
     assert (told.title, told.text, told.mood) == (
         "shop: db2 is the primary now",
         "db1: its process ended",
-        Mood.WARNING,
+        Severity.WARNING,
     )
 
 
@@ -108,6 +108,6 @@ def test_a_problem_is_told_when_it_begins_and_when_it_ends() -> None:
     assert (key, problem, notice.title) == ("backup-failed backup", "no space", "shop: no space")
     assert of_findings("shop", {key: "no space"}, [bad]) == ()
     slow = Finding(code="lagging", severity=Severity.WARNING, node="db2", message="db2 lags")
-    assert [notice.mood for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [Mood.WARNING]
+    assert [notice.mood for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [Severity.WARNING]
     ((key, problem, notice),) = of_findings("shop", {key: "no space"}, [])
     assert (key, problem, notice.title) == ("backup-failed backup", None, "shop: solved: no space")

@@ -7,10 +7,10 @@ from contextlib import suppress
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.monitoring import prometheus
 from haop.monitoring.dashboard import LINES
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take

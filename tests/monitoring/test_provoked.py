@@ -8,15 +8,15 @@ from pathlib import PurePosixPath
 
 import pytest
 
+from haop.backup.config import Archive
+from haop.cluster import Cluster
 from haop.drills import provocations
 from haop.errors import HaopError
 from haop.monitoring import prometheus
-from haop.operations.cluster import Cluster
+from haop.monitoring.config import Monitoring
 from haop.project import guard_hold
 from haop.project.audit import record
 from haop.runtimes.hosts.stack import packed
-from haop.sidecars.backup import Archive
-from haop.sidecars.monitoring import Monitoring
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take

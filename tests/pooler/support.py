@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from haop.operations import dsn, pooler
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
+from haop.connect import dsn
+from haop.pooler import control
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -117,7 +118,7 @@ def pooler_table(runtime: str) -> str:
 
 def version(cluster: Cluster) -> tuple[int, int]:
     """That of its PgBouncer."""
-    major, minor = pooler.version(cluster).split(".")[:2]
+    major, minor = control.version(cluster).split(".")[:2]
     return int(major), int(minor)
 
 

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from haop.control import guarding
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
+from haop.guard import process
 from haop.operations.up import up
+from haop.pooler.config import Pooler
 from haop.project import guard_hold
-from haop.sidecars.pooler import Pooler
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
@@ -90,7 +90,7 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
 
 def switch_and_kill(shop, victims, at, sooner):
     """The command stands still while the victims are killed."""
-    guard = guarding.running_guard(shop.project)
+    guard = process.running_guard(shop.project)
     assert guard
     with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:
         if "guard" in victims:

@@ -9,15 +9,15 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.table import SpecError, Table
 from haop.operations import rebuild, switchover
-from haop.operations.cluster import Cluster
-from haop.operations.pooler import Pooled
 from haop.operations.up import up
-from haop.postgres import pooling
+from haop.pooler import control
+from haop.pooler.config import Pooler
+from haop.pooler.control import Pooled
 from haop.project import load
-from haop.sidecars.pooler import Pooler
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -84,7 +84,7 @@ def test_force_goes_on_if_another_has_ended_the_transaction(shop: Cluster, monke
             sleepy.close()
             return ()
 
-        monkeypatch.setattr(pooling, "blocking", ended_already)
+        monkeypatch.setattr(control, "blocking", ended_already)
         move(shop, force=True)
     assert support.primary_of(shop) != old
 

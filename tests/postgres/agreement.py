@@ -6,8 +6,8 @@ from typing import Any, TypeAlias
 from typer.testing import CliRunner
 
 from haop.cli.app import app
+from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 
 COMMANDS = (("status",), ("check",), ("doctor",), ("guard", "status"))

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests import support
 
 

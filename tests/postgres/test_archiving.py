@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.check import run
+from haop.cluster import Cluster
 from haop.model import health
-from haop.operations import check, restart, status, switchover
-from haop.operations.cluster import Cluster
+from haop.operations import restart, status, switchover
 from haop.system.waiting import wait_until
 from tests import support
 from tests.postgres.agreement import assert_all_agree
@@ -60,7 +61,7 @@ def test_a_command_that_hangs_is_told_and_holds_up_no_switchover(
     monkeypatch.setattr(health, "ARCHIVING_SECONDS", 0.5)
     wait_until(lambda: found(shop), deadline=30, waiting_for="the finding")
     assert found(shop)[0].startswith(f"WAL archiving is stuck on {old}: 1 files are waiting")
-    rows = check.check(shop, Quiet(), contents=False).checks
+    rows = run.check(shop, Quiet(), contents=False).checks
     assert [row.evidence.split(":")[0] for row in rows if row.check == "archiving"] == [
         f"WAL archiving is stuck on {old}"
     ]

@@ -11,9 +11,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.health import Health
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import certificates
 from tests import support

@@ -16,11 +16,11 @@ from typing import Any
 import pytest
 from psycopg import sql
 
-from haop.model.checking import Outcome
-from haop.operations.check import check
-from haop.operations.cluster import Cluster
+from haop.check import compare
+from haop.check.results import Outcome
+from haop.check.run import check
+from haop.cluster import Cluster
 from haop.operations.up import up
-from haop.postgres import tables
 from haop.postgres.binaries import installation
 from haop.postgres.connection import connected
 from haop.postgres.queries import query
@@ -230,7 +230,7 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     support.sql(shop, primary, f"CREATE SCHEMA many; {make}", database="shop")
     with connected(shop.runtime.endpoint(primary), replace(shop.accounts.admin, database="shop")) as link:
         link.execute(query("pinned"))
-        statement = tables.reading(tables.listed(link), contents=False)
+        statement = compare.reading(compare.listed(link), contents=False)
         plan = [line for (line,) in link.execute(sql.SQL("EXPLAIN ") + statement)]
     assert sum("Seq Scan" in line for line in plan) == 100
     assert not [line for line in plan if "Gather" in line]

@@ -16,6 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
+from haop.cluster import Cluster
 from haop.drills.ledger import Ledger
 from haop.drills.measure import measure
 from haop.drills.workload import Workload
@@ -24,7 +25,6 @@ from haop.model.finding import Finding
 from haop.model.health import Health
 from haop.operations import failover, restart
 from haop.operations import up as operation
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.status import Assessment
 from haop.postgres import drilling

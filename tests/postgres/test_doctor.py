@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.doctor.examination import Examination, examine
 from haop.errors import HaopError
 from haop.model.finding import Severity
 from haop.model.health import Health
 from haop.model.status import Reachable
 from haop.operations import rejoin
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until

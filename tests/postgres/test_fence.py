@@ -7,13 +7,13 @@ from pathlib import PurePosixPath
 
 import pytest
 
+from haop.check.run import check
+from haop.cluster import Cluster
 from haop.engines.streaming import promotions
 from haop.engines.streaming.recovery import reinstate
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.operations import failover, rejoin, status
-from haop.operations.check import check
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.runtimes.local import processes
 from haop.system.waiting import wait_until

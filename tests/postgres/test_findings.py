@@ -12,10 +12,10 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.operations import failover, rejoin, render, restart, status
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.project import certificates, intent, load

@@ -12,6 +12,7 @@ from typing import Any
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.base import Salvage
 from haop.engines.streaming import failover as module
@@ -21,7 +22,6 @@ from haop.engines.streaming.salvage import salvage_wal
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import replication
 from haop.postgres.connection import connected

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.streaming.shutdown import shutdown_checkpoint
 from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import failover, rejoin, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.health import Health
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import RUNTIMES, SEED, require
@@ -46,7 +46,7 @@ POINTS = {
         "before haop.engines.primary_setup.remember",
     ),
 }
-LAST = "after haop.operations.converge.restart"
+LAST = "after haop.operations.up._restart_outdated"
 
 
 def completed(cluster: Cluster) -> Cluster:

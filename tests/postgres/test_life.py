@@ -11,13 +11,13 @@ from threading import Barrier
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.doctor.examination import examine
 from haop.model.diagnosis import Gap
 from haop.model.finding import Severity
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.postgres import replication

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import Haop, only_compose, only_local

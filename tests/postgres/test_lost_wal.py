@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.operations import failover, rebuild, rejoin, status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.operations import failover, rejoin, restart
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.programs import run
 from haop.system.waiting import wait_until

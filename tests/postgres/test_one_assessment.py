@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
 from haop.errors import NoPrimary
 from haop.model.health import Health
 from haop.operations import status, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from tests import support
 from tests.conftest import Haop

@@ -16,7 +16,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.system.privileges import RunAs
 from haop.system.waiting import wait_until
 from tests import support

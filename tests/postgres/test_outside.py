@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
 from haop.operations import failover, rebuild, status
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.project import load

@@ -15,9 +15,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import LogLine
-from haop.operations.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import Haop

@@ -9,12 +9,12 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.streaming import rejoin as rebuilding
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import rebuild, rejoin
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.streaming.guard_actions import start_rejoin
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, rejoin, status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.progress import UNSEEN
 from haop.system.waiting import wait_until

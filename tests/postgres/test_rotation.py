@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.model.health import Health
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, rejoin, render, restart, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.project import intent, load

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.salvage import _layout, _source, salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.guard.acts import Acts
+from haop.guard.actions import Acts
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
 from haop.operations import failover, rebuild, rejoin, status
-from haop.operations.cluster import Cluster
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
@@ -338,7 +338,7 @@ import os, signal, sys
 from pathlib import Path
 from haop.engines.streaming.engine import StreamingEngine
 from haop.operations import failover
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 

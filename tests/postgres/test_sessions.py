@@ -2,8 +2,8 @@
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
-from haop.operations.cluster import Cluster
 from haop.postgres import connection
 from tests import support
 

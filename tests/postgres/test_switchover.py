@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
@@ -15,7 +16,6 @@ from haop.engines.streaming import switchover as switching
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status, switchover
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres import control, drilling
 from haop.project import intent

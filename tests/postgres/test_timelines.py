@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.operations import failover, rebuild, rejoin, status
-from haop.operations.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require

@@ -10,10 +10,11 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from haop.model.checking import Outcome, TableName
-from haop.operations.check import check
-from haop.operations.cluster import Cluster
-from haop.postgres import drilling, tables
+from haop.check import compare
+from haop.check.results import Outcome, TableName
+from haop.check.run import check
+from haop.cluster import Cluster
+from haop.postgres import drilling
 from haop.postgres.connection import BoundedConnection
 from tests import support
 from tests.conftest import Haop, only_local
@@ -133,7 +134,7 @@ def test_a_materialized_view_whose_index_calls_its_owners_functions_is_not_read(
 def test_a_view_that_takes_the_place_of_a_listed_table_is_not_read(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed = tables.listed
+    listed = compare.listed
 
     def then_replaced(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
         found = listed(link, only)
@@ -143,7 +144,7 @@ def test_a_view_that_takes_the_place_of_a_listed_table_is_not_read(
         return found
 
     with owner(shop) as attacker:
-        monkeypatch.setattr(tables, "listed", then_replaced)
+        monkeypatch.setattr(compare, "listed", then_replaced)
         found = check(shop, Quiet(), contents=True)
         assert "ran as" not in str(found)
         (bait,) = (each for each in found.checks if "bait" in each.evidence)
@@ -156,7 +157,7 @@ def test_a_view_that_takes_the_place_of_a_listed_table_is_not_read(
 def test_a_table_that_is_renamed_while_it_is_compared_is_not_passed_over(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed = tables.listed
+    listed = compare.listed
 
     def then_renamed(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
         found = listed(link, only)
@@ -165,7 +166,7 @@ def test_a_table_that_is_renamed_while_it_is_compared_is_not_passed_over(
         return found
 
     with owner(shop) as attacker:
-        monkeypatch.setattr(tables, "listed", then_renamed)
+        monkeypatch.setattr(compare, "listed", then_renamed)
         (bait,) = (each for each in check(shop, Quiet(), contents=True).checks if "bait" in each.evidence)
         assert bait.outcome is Outcome.NOT_COMPARED
 
@@ -193,7 +194,7 @@ def test_a_table_that_takes_long_to_read_is_compared(shop: Cluster) -> None:
 def test_no_index_can_be_made_between_the_look_at_a_table_and_its_reading(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    read = tables.read
+    read = compare.read
     refused: list[object] = []
 
     def after_an_attack(link: BoundedConnection, group: tuple[TableName, ...], *, contents: bool) -> object:
@@ -205,7 +206,7 @@ def test_no_index_can_be_made_between_the_look_at_a_table_and_its_reading(
         return read(link, group, contents=contents)
 
     with owner(shop) as attacker:
-        monkeypatch.setattr(tables, "read", after_an_attack)
+        monkeypatch.setattr(compare, "read", after_an_attack)
         found = check(shop, Quiet(), contents=True)
         assert found.outcome is Outcome.OK, found.checks
         assert len(refused) == 2, "once a node"

@@ -23,10 +23,12 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from haop.cluster import Cluster
+from haop.connect import dsn
 from haop.django.config import databases
 from haop.errors import HaopError, Refused
-from haop.operations import dsn, status, unit
-from haop.operations.cluster import Cluster
+from haop.guard import systemd
+from haop.operations import status
 from haop.postgres.binaries import PROGRAMS, installation
 from haop.project import load
 from haop.runtimes.local import processes
@@ -247,7 +249,7 @@ def test_root_becomes_who_owns_the_folder(folder: Path, other_user: dict[str, An
     assert done.returncode == 0, done.stderr
     owners = {path.lstat().st_uid for path in (root, *root.rglob("*"))}
     assert owners == {other_user["user"]}
-    assert "User=nobody\n" in unit.text(cluster.project), "its guard is nobody's, too"
+    assert "User=nobody\n" in systemd.text(cluster.project), "its guard is nobody's, too"
     (root / ".env").unlink()
     (root / ".env").touch()  # of root's
     refused = subprocess.run(argv, capture_output=True, text=True, check=False, cwd="/")

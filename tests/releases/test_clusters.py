@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

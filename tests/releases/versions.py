@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from haop.project import load
 from tests import support
 from tests.conftest import REQUIRED

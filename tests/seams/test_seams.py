@@ -10,9 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
-from haop.engines.registry import ENGINES
+from haop.cluster import ENGINES
+from haop.features import KINDS
 from haop.project import load
-from haop.sidecars.registry import KINDS
 from tests import support
 from tests.conftest import only_compose, only_local
 from tests.seams.echo import Echo

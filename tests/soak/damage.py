@@ -4,8 +4,8 @@ import os
 import signal
 from contextlib import suppress
 
+from haop.cluster import Cluster
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support

@@ -11,12 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
+from haop.guard import process as guarding
 from haop.model.health import Health
 from haop.model.lsn import Lsn
 from haop.operations import status
-from haop.operations.cluster import Cluster
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support

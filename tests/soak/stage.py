@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.errors import HaopError
+from haop.guard import process
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Partitionable
 from haop.runtimes.local.runtime import LocalRuntime
@@ -254,7 +254,7 @@ class Stage:
 
     def _signal_guard(self, number: signal.Signals) -> int | None:
         self.guard_spared = False
-        if there := guarding.running_guard(self.cluster.project):
+        if there := process.running_guard(self.cluster.project):
             os.kill(there.pid, number)
             return there.pid
         return None

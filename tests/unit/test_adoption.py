@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from dotenv import dotenv_values
 
-from haop.adoption import passwords
+from haop.adoption import plan
 from haop.adoption.problems import application, in_place, of_container, of_server
 from haop.adoption.rules import Wanted, carried, decide, replaced
-from haop.model.adoption import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
+from haop.adoption.types import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
 from haop.postgres.roles import matches, verifier
 
 OLD = OldContainer(
@@ -229,8 +229,8 @@ def test_a_password_is_found_in_the_variables_of_the_project(variable):
     server = replace(
         SERVER, roles=(OldRole("app", True, False, verifier("a@b c")),), databases=(OldDatabase("shop", "app", True),)
     )
-    assert passwords.known(OLD, server, ()) == {}
-    assert passwords.known(replace(OLD, variables=("other", variable)), server, ()) == {"app": "a@b c"}
+    assert plan.known_passwords(OLD, server, ()) == {}
+    assert plan.known_passwords(replace(OLD, variables=("other", variable)), server, ()) == {"app": "a@b c"}
 
 
 @pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 
 import pytest
 
+from haop.check.application import judge
+from haop.check.results import Outcome
 from haop.drills.application import Application, measure_pages
 from haop.drills.ledger import Ledger, Page, WriteTarget
-from haop.model.application import judge
-from haop.model.checking import Outcome
 from haop.model.config.drills import usable
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus

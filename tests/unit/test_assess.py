@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
+from haop.backup.config import Archive
 from haop.model.config.spec import ClusterSpec, Durability
 from haop.model.health import Health, assess, health
 from haop.model.lsn import Lsn
 from haop.model.server import Archiving, Fork
 from haop.model.service import ServiceState, State
 from haop.model.status import FULL, ClusterStatus, NoAnswer
-from haop.sidecars.backup import Archive
 from tests.observed import cluster, fenced, finding_codes, haop_toml, primary, slot, standby, stopped, unreachable
 
 HEALTHY, DEGRADED, NO_PRIMARY, TWO_PRIMARIES = Health

@@ -12,14 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from haop.backup.choice import Scan, Target, choose, route, stretch
-from haop.backup.findings import assess
-from haop.backup.lines import Line, living, obvious
+from haop.backup.feature import assess
+from haop.backup.lineage import Line, living, obvious
 from haop.backup.repository import Repository, parse, parse_health
+from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.finding import Severity
 from haop.model.lsn import Lsn
-from haop.operations.cluster import Cluster
-from haop.operations.initialise import Wishes, initialise
+from haop.operations.init import InitOptions, initialise
 from haop.project import load
 
 NOW = datetime(2026, 12, 21, 12, tzinfo=UTC)
@@ -237,7 +237,7 @@ def test_the_service_tells_what_is_wrong() -> None:
 def script() -> Iterator[Path]:
     """The archive's script, as `haop up` renders it."""
     with tempfile.TemporaryDirectory() as folder:
-        project = initialise(Path(folder) / "shop", Wishes(name="shop", runtime="local")).project
+        project = initialise(Path(folder) / "shop", InitOptions(name="shop", runtime="local")).project
         config = project.root / "haop.toml"
         config.write_text(f'{config.read_text()}\n[backup]\nrepository = "{folder}"\n')
         path = Path(folder) / "backup.sh"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.model.checking import (
+from haop.check.results import (
     Answer,
     Check,
     Checked,

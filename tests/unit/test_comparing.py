@@ -1,8 +1,8 @@
 """What comparing costs haop itself, with no server there."""
 
-from haop.model.checking import NotRead, TableName
+from haop.check.compare import TableComparison
+from haop.check.results import NotRead, TableName
 from haop.model.service import Endpoint
-from haop.postgres.comparing import TableComparison
 from haop.postgres.connection import Login
 
 

@@ -10,8 +10,7 @@ from typing import Any
 
 import pytest
 
-from haop.guard.decide import decide
-from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
+from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide
 from haop.guard.observations import (
     Answer,
     BringBackStarted,

@@ -8,11 +8,11 @@ import pytest
 from haop.engines.streaming.converge import plan_up
 from haop.engines.streaming.failover import candidate
 from haop.errors import NoPrimary, Refused
+from haop.features import KINDS
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import ServiceState
 from haop.model.status import NodeStatus
-from haop.sidecars.registry import KINDS
 from tests.observed import ABSENT, FENCED, RUNNING, STOPPED, cluster, primary, standby, stopped
 
 

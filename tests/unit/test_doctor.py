@@ -11,6 +11,7 @@ import psycopg
 import pytest
 from rich.console import Console
 
+from haop.backup.config import Archive
 from haop.cli import doctor_report
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
@@ -38,10 +39,8 @@ from haop.model.restarts import Pending
 from haop.operations.status import Assessment
 from haop.postgres.errors import reason
 from haop.project import Project, Secrets
-from haop.sidecars.backup import Archive
-from haop.sidecars.redis import Redis
-from haop.sidecars.web import Passwords, Web
 from haop.system.clock import SYSTEM_CLOCK
+from haop.web.config import Passwords, Redis, Web
 from tests.observed import cluster, finding_codes, haop_toml, primary, slot, standby, unreachable
 
 GB, MB = 2**30, 2**20

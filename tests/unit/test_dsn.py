@@ -13,15 +13,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from psycopg.conninfo import conninfo_to_dict
 
+from haop.connect import formats
 from haop.errors import Refused
-from haop.model import dsn
 from haop.model.service import Endpoint
 
 HOSTS = (Endpoint("db1", 5432), Endpoint("db2", 5433))
 
 
-def to(password: str | None = None, *, read: bool = False, ca: str | None = "/run/secrets/ca.crt") -> dsn.Target:
-    return dsn.Target(hosts=HOSTS, database="shop", user="owner", password=password, read=read, ca=ca)
+def to(password: str | None = None, *, read: bool = False, ca: str | None = "/run/secrets/ca.crt") -> formats.Target:
+    return formats.Target(hosts=HOSTS, database="shop", user="owner", password=password, read=read, ca=ca)
 
 
 @pytest.mark.parametrize(("form", "write", "read"), [
@@ -36,7 +36,7 @@ def to(password: str | None = None, *, read: bool = False, ca: str | None = "/ru
     ("env", "PGTARGETSESSIONATTRS=read-write", "PGTARGETSESSIONATTRS=prefer-standby"),
 ])  # fmt: skip
 def test_each_asks_for_the_primary_or_prefers_a_standby_and_gives_up_soon(form: str, write: str, read: str) -> None:
-    written, told = dsn.FORMATS[form](to()), dsn.FORMATS[form](to(read=True))
+    written, told = formats.FORMATS[form](to()), formats.FORMATS[form](to(read=True))
     assert write in written
     assert read in told
     assert read not in written
@@ -45,27 +45,27 @@ def test_each_asks_for_the_primary_or_prefers_a_standby_and_gives_up_soon(form: 
         assert re.search(r"verify-?full", text, re.IGNORECASE)
         assert "db1" in text
         assert "5433" in text
-    assert not re.search(r"ssl|certificate", dsn.FORMATS[form](to(ca=None)), re.IGNORECASE)
+    assert not re.search(r"ssl|certificate", formats.FORMATS[form](to(ca=None)), re.IGNORECASE)
 
 
 def test_hosts_in_each_drivers_way() -> None:
-    assert dsn.libpq(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
-    assert dsn.go(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
-    assert dsn.sqlalchemy(to()).startswith("postgresql+psycopg://owner@/shop?host=db1:5432&host=db2:5433&")
-    assert dsn.jdbc(to()).startswith("jdbc:postgresql://db1:5432,db2:5433/shop?user=owner&")
-    assert dsn.npgsql(to()).startswith("Host=db1:5432,db2:5433;Database=shop;Username=owner;")
-    assert dsn.env(to()).startswith("PGHOST=db1,db2\nPGPORT=5432,5433\nPGDATABASE=shop\nPGUSER=owner\n")
+    assert formats.libpq(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
+    assert formats.go(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
+    assert formats.sqlalchemy(to()).startswith("postgresql+psycopg://owner@/shop?host=db1:5432&host=db2:5433&")
+    assert formats.jdbc(to()).startswith("jdbc:postgresql://db1:5432,db2:5433/shop?user=owner&")
+    assert formats.npgsql(to()).startswith("Host=db1:5432,db2:5433;Database=shop;Username=owner;")
+    assert formats.env(to()).startswith("PGHOST=db1,db2\nPGPORT=5432,5433\nPGDATABASE=shop\nPGUSER=owner\n")
 
 
 def test_pgx_is_told_nothing_that_it_would_send_to_the_server() -> None:
-    assert "keepalives" not in dsn.go(to())
-    assert "tcp_user_timeout" not in dsn.go(to())
+    assert "keepalives" not in formats.go(to())
+    assert "tcp_user_timeout" not in formats.go(to())
 
 
 def test_django_without_the_password_takes_it_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DATABASE_PASSWORD", "pear")
     names: dict[str, Any] = {}
-    exec(dsn.django(to()), names)  # noqa: S102 - as a settings module would be read
+    exec(formats.django(to()), names)  # noqa: S102 - as a settings module would be read
     assert names["DATABASES"]["default"]["PASSWORD"] == "pear"
 
 
@@ -73,57 +73,57 @@ def test_django_without_the_password_takes_it_from_the_environment(monkeypatch: 
 def test_any_password_is_read_back_as_it_is(password: str) -> None:
     told = to(password)
     for form in ("libpq", "go", "sqlalchemy", "asyncpg", "node", "node-postgres", "prisma", "go-pq"):
-        assert unquote(urlsplit(dsn.FORMATS[form](one_host(told))).password or "") == password
+        assert unquote(urlsplit(formats.FORMATS[form](one_host(told))).password or "") == password
     # Java's URLDecoder reads "+" as a space.
-    words = dict(part.split("=") for part in dsn.jdbc(told).partition("?")[2].split("&"))
+    words = dict(part.split("=") for part in formats.jdbc(told).partition("?")[2].split("&"))
     assert unquote_plus(words["password"]) == password
-    assert dict(parse_qsl(dsn.jdbc(told).partition("?")[2]))["password"] == password
-    django = ast.literal_eval(dsn.django(told).removeprefix("DATABASES = "))
+    assert dict(parse_qsl(formats.jdbc(told).partition("?")[2]))["password"] == password
+    django = ast.literal_eval(formats.django(told).removeprefix("DATABASES = "))
     assert django["default"]["PASSWORD"] == password
-    assert f"PGPASSWORD={password}" in shlex.split(dsn.env(told))
-    assert net(dsn.npgsql(told))["Password"] == password
-    assert yaml.safe_load(dsn.rails(told))["production"]["password"] == password
-    assert "<%" not in dsn.rails(told)
-    assert pdo(dsn.pdo(to(password.replace(";", ","))))["password"] == password.replace(";", ",")
+    assert f"PGPASSWORD={password}" in shlex.split(formats.env(told))
+    assert net(formats.npgsql(told))["Password"] == password
+    assert yaml.safe_load(formats.rails(told))["production"]["password"] == password
+    assert "<%" not in formats.rails(told)
+    assert pdo(formats.pdo(to(password.replace(";", ","))))["password"] == password.replace(";", ",")
 
 
 def test_pdo_refuses_a_password_that_it_would_change() -> None:
     with pytest.raises(Refused, match="semicolon in the value of password"):
-        dsn.pdo(to("a;b"))
+        formats.pdo(to("a;b"))
 
 
 @pytest.mark.parametrize("form", ["node-postgres", "prisma", "go-pq"])
 def test_a_driver_of_one_host_is_sent_to_the_endpoint(form: str) -> None:
     with pytest.raises(Refused) as refused:
-        dsn.FORMATS[form](to())
+        formats.FORMATS[form](to())
     assert refused.value.hint == "add --route endpoint"
 
 
-@pytest.mark.parametrize("form", dsn.FORMATS)
+@pytest.mark.parametrize("form", formats.FORMATS)
 @pytest.mark.parametrize("route", ["endpoint", "pooler"])
-def test_behind_one_address_no_driver_asks_for_a_role(form: str, route: dsn.Route) -> None:
+def test_behind_one_address_no_driver_asks_for_a_role(form: str, route: formats.Route) -> None:
     """The address of reads leads to the primary while there is no standby."""
     assert not re.search(
-        "primary|standby|secondary|read-write", dsn.FORMATS[form](one_host(to(read=True), route)), re.IGNORECASE
+        "primary|standby|secondary|read-write", formats.FORMATS[form](one_host(to(read=True), route)), re.IGNORECASE
     )
 
 
 def test_the_uri_of_the_endpoint_only_verifies_the_server() -> None:
     start = "postgresql://owner@db:5432/shop?"
-    assert dsn.libpq(one_host(to(ca="ca.crt"))) == f"{start}sslmode=verify-full&sslrootcert=ca.crt"
-    assert dsn.libpq(one_host(to(ca=None))) == f"{start}require_auth=scram-sha-256"
+    assert formats.libpq(one_host(to(ca="ca.crt"))) == f"{start}sslmode=verify-full&sslrootcert=ca.crt"
+    assert formats.libpq(one_host(to(ca=None))) == f"{start}require_auth=scram-sha-256"
 
 
 @pytest.mark.parametrize("name", ["My-App.v2", "postgres", "no", "1.5"])
 def test_names_are_read_back_as_they_are(name: str) -> None:
     named = replace(one_host(to()), database=name, user=name)
-    for found in (conninfo_to_dict(dsn.libpq(named)), pdo(dsn.pdo(named))):
+    for found in (conninfo_to_dict(formats.libpq(named)), pdo(formats.pdo(named))):
         assert (found["dbname"], found["user"]) == (name, name)
-    found = yaml.safe_load(dsn.rails(named))["production"]
+    found = yaml.safe_load(formats.rails(named))["production"]
     assert (found["database"], found["username"]) == (name, name)
 
 
-def one_host(target: dsn.Target, route: dsn.Route = "endpoint") -> dsn.Target:
+def one_host(target: formats.Target, route: formats.Route = "endpoint") -> formats.Target:
     return replace(target, hosts=(Endpoint("db", 5432),), route=route)
 
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from haop.backup.table_manifest import Printed
 from haop.errors import HaopError
-from haop.postgres.printed import Printed
 
 KEYS = ("objects", "needs", "loads", "sequences", "extensions", "reused", "used_schemas", "authors", "left_out")
 TABLES = [b"1\t\\\\.\n\\\\.\n", b"", b"\n\n", b"2\n"]

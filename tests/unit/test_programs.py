@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from haop.operations import programs
+from haop.operations import render
 from haop.project import Project, load
 from tests import support
 
@@ -17,32 +17,32 @@ def edited(project: Project, before: str, after: str) -> Project:
 
 def test_each_program_that_differs_is_named_with_what_it_was(folder: Path) -> None:
     project = support.make_project(folder / "shop").project
-    assert programs.changes(project) == ()
-    programs.remember(project)
-    assert programs.changes(project) == ()
+    assert render.changes(project) == ()
+    render.remember_programs(project)
+    assert render.changes(project) == ()
     changed = edited(project, "[postgres.parameters]", '[postgres.parameters]\nshared_preload_libraries = "evil"')
     changed = edited(changed, "# bindir = ", 'bindir = "/tmp/bin"  # ')
-    told = programs.changes(changed)
+    told = render.changes(changed)
     assert [line.partition("; ")[0] for line in told] == [
         "local.bindir is /tmp/bin",
         "postgres.parameters.shared_preload_libraries is evil",
     ]
     assert all("it was not set at the last haop up (" in line for line in told)
-    programs.remember(changed)
-    assert programs.changes(changed) == ()
+    render.remember_programs(changed)
+    assert render.changes(changed) == ()
 
 
 def test_a_record_that_cannot_be_read_says_nothing(folder: Path) -> None:
     project = support.make_project(folder / "shop").project
     for text in ("", "[]", '{"programs": 3, "by": "x", "at": "y"}'):
         (project.state / "programs.json").write_text(text)
-        assert programs.changes(project) == ()
+        assert render.changes(project) == ()
 
 
 def test_a_dump_among_the_scripts_is_not_read_to_its_end(folder: Path) -> None:
     with (folder / "dump.sql").open("wb") as dump:
         dump.truncate(2**40)  # a hole: no disk is that large
-    before = programs._checksum(folder)
+    before = render._checksum(folder)
     with (folder / "dump.sql").open("ab") as dump:
         dump.truncate(2**40 + 1)
-    assert programs._checksum(folder) != before
+    assert render._checksum(folder) != before

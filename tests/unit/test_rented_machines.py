@@ -5,11 +5,12 @@ import tomllib
 
 import pytest
 
+from haop.doctor import gather_hosts
 from haop.errors import Refused
-from haop.model import admission, firewall
+from haop.model import admission
 from haop.model.admission import Entry
 from haop.model.config.spec import ClusterSpec
-from haop.operations.initialise import Wishes, specification
+from haop.operations.init import InitOptions, specification
 from haop.project import rendering
 from haop.runtimes.compose.preflight import obstacle
 from haop.runtimes.hosts.ssh import is_direct
@@ -39,7 +40,7 @@ def test_the_name_of_a_host_is_not_left_to_reverse_lookups():
 
 
 def test_a_new_project_names_no_other_network(tmp_path):
-    wishes = Wishes(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
+    wishes = InitOptions(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
     written = rendering.project(specification(tmp_path, wishes, "hosts"))["haop.toml"]
     assert tomllib.loads(written)["patroni"]["allow"] == []
 
@@ -90,7 +91,7 @@ def test_sshd_is_believed_only_if_ssh_takes_the_way_of_the_clients(settings, dir
     ("[endpoint]", "h3", "tcp dport { 2379, 2380 } drop"),
 ])  # fmt: skip
 def test_the_firewall_of_a_host_has_its_own_ports(more, host, line):
-    rules = firewall.rules(spec(more), {"ana": ANA}, {"h1": 22, "h2": 22, "h3": 2222})
+    rules = gather_hosts.nftables_rules(spec(more), {"ana": ANA}, {"h1": 22, "h2": 22, "h3": 2222})
     (script,) = (each.script for each in rules if host in each.hosts)
     assert line in script
     assert "policy accept" in script

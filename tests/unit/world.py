@@ -8,8 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from haop.guard.decide import decide, primary_of
-from haop.guard.decisions import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy
+from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide, primary_of
 from haop.guard.observations import (
     Answer,
     BringBackStarted,
@@ -385,7 +384,7 @@ class World:
 
 
 class Guard:
-    """The loop of haop/guard/guard.py, with hands that work in that world."""
+    """The loop of haop/guard/loop.py, with hands that work in that world."""
 
     def __init__(self, world: World) -> None:
         self.world = world

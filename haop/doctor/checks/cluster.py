@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom
 from haop.model.finding import Finding
-from haop.sidecars.pooler import poolers
+from haop.pooler.config import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."
 _GONE = "A standby whose WAL was removed can never catch up."

@@ -6,10 +6,10 @@ from functools import partial
 
 from haop.doctor.checks.settings import is_loopback
 from haop.doctor.facts import Facts
+from haop.endpoint.config import PrimaryEndpoint
+from haop.features import sidecars_with_data
 from haop.model.config.sections import layout
 from haop.model.diagnosis import Check, ContainerSeen, Gap, Group, MountSeen, Results, checking, error, info, warning
-from haop.sidecars.endpoint import PrimaryEndpoint
-from haop.sidecars.registry import keeping_data
 
 _check = partial(checking, Group.CONTAINERS)
 _COMES_BACK = "`restart: always` starts an old primary again as a second one."
@@ -120,7 +120,7 @@ def mount_wrong(facts: Facts) -> Results:
 @_check("anonymous-volume", "every volume has a name", why=_MOUNT, runtime="compose")
 def anonymous_volume(facts: Facts) -> Results:
     """Data in an anonymous volume, which the next container does not get."""
-    for name, container in _containers(facts, without=facts.spec.sidecars.keys() - keeping_data()):
+    for name, container in _containers(facts, without=facts.spec.sidecars.keys() - sidecars_with_data()):
         if isinstance(container, Gap):
             yield container
             continue

@@ -5,11 +5,12 @@ from collections.abc import Iterator
 from functools import partial
 
 from haop.backup.commands import keep_findings
+from haop.cluster import orphans
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.config.spec import ClusterSpec, Durability, node_image
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom, checking, error, info, warning
-from haop.operations import discarded_wal, orphans
+from haop.operations import salvage
 
 _check = partial(checking, Group.PROJECT)
 _PLAIN_TEXT = "Readable passwords are the most common way into a database."
@@ -216,7 +217,7 @@ def sync_one_standby(facts: Facts) -> Results:
 )
 def salvage_large(facts: Facts) -> Results:
     """Discarded WAL that was kept at rewinds and rebuilds."""
-    if facts.project.salvage_bytes > discarded_wal.LIMIT:
+    if facts.project.salvage_bytes > salvage.LIMIT:
         message = f".haop/salvage keeps {facts.project.salvage_bytes / 2**30:.1f} GB of discarded WAL"
         yield info(message, hint="haop salvage list; to remove old WAL: haop salvage remove --older 90d")
 

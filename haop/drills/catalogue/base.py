@@ -3,10 +3,10 @@
 from abc import ABC, abstractmethod
 from typing import ClassVar
 
+from haop.cluster import Cluster
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import Problem, State
-from haop.operations.cluster import Cluster
 
 
 class Drill(ABC):

@@ -3,10 +3,10 @@
 import resource
 import time
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
-from haop.operations.cluster import Cluster
 from haop.postgres import breaking
 
 _SECONDS = 3.0

@@ -1,8 +1,8 @@
 """The server ends by itself, and its restart policy acts."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
-from haop.operations.cluster import Cluster
 from haop.postgres import breaking
 from haop.runtimes.base import Unattended
 

@@ -1,13 +1,13 @@
 """The endpoint dies."""
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
+from haop.endpoint.config import PrimaryEndpoint
+from haop.guard import process
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.project import guard_hold
-from haop.sidecars.endpoint import PrimaryEndpoint
 
 _NAME = PrimaryEndpoint.name
 
@@ -27,7 +27,7 @@ class EndpointKilled(Drill):
         """It needs an endpoint on this machine, and a guard."""
         if _NAME not in cluster.project.spec.sidecars:
             return "this machine has no endpoint"
-        watched = guarding.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
         return None if watched else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:

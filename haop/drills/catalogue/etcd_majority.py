@@ -1,7 +1,7 @@
 """Etcd has no majority."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.etcd_member import EtcdMember
-from haop.operations.cluster import Cluster
 
 
 class EtcdMajority(EtcdMember):

@@ -1,10 +1,10 @@
 """One member of etcd is gone."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import State
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Machines
 
 _SECONDS = 10.0

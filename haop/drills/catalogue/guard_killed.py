@@ -2,10 +2,10 @@
 
 import signal
 
-from haop.control import guarding
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
-from haop.operations.cluster import Cluster
+from haop.guard import process
 from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
@@ -23,7 +23,7 @@ class GuardKilled(Drill):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """It needs a guard."""
-        watched = guarding.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
         return None if watched else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
@@ -34,7 +34,7 @@ class GuardKilled(Drill):
     def react(self, stage: Stage) -> None:
         """Kill the guard; start another one, as systemd would."""
         runtime, project = stage.cluster.runtime, stage.cluster.project
-        guard = guarding.running_guard(project)
+        guard = process.running_guard(project)
         wait_until(
             lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
         )
@@ -51,7 +51,7 @@ class GuardKilled(Drill):
 
     def undo(self, stage: Stage) -> None:
         """Start a guard: without one nobody would complete the failover."""
-        guarding.ensure(stage.cluster.project)
+        process.ensure(stage.cluster.project)
 
 
 DRILL = GuardKilled()

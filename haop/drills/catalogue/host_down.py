@@ -1,8 +1,8 @@
 """The primary's whole machine is gone."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Machines
 
 

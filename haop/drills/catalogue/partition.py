@@ -2,9 +2,9 @@
 
 from typing import ClassVar
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Machines, Partitionable
 
 

@@ -1,7 +1,7 @@
 """The primary's host cannot reach the other hosts, and clients can reach it."""
 
+from haop.cluster import Cluster
 from haop.drills.catalogue.partition import Partition
-from haop.operations.cluster import Cluster
 from haop.runtimes.base import Machines
 
 

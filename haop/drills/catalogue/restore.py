@@ -3,11 +3,11 @@
 from haop.backup import choice
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.drills import restoring
 from haop.drills.catalogue.base import Drill
 from haop.drills.stage import Stage
 from haop.errors import Refused
-from haop.operations.cluster import Cluster
 from haop.system.clock import SYSTEM_CLOCK
 
 

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 
+from haop import features
 from haop.engines import nodes as verifying
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
@@ -20,7 +21,6 @@ from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error
 from haop.postgres import settings
 from haop.project import guard_hold
 from haop.project.audit import record
-from haop.sidecars import registry
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -93,7 +93,9 @@ class Converging:
         """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
         nodes = self._nodes
         for stray in nodes.hosts.strays.find():
-            if (stray.service in nodes.spec.sidecars or stray.service not in registry.names()) and stray.is_running:
+            if (
+                stray.service in nodes.spec.sidecars or stray.service not in features.sidecar_names()
+            ) and stray.is_running:
                 name = nodes.hosts.name_of(stray)
                 with self._progress.step(f"stop {name}, which is not in haop.toml"):
                     nodes.runtime.stop(name)

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
+from haop import features
 from haop.engines.patroni import survey as stored
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
@@ -19,7 +20,6 @@ from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.project.audit import record
 from haop.runtimes.hosts import deployment, init_scripts
-from haop.sidecars import registry
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -221,7 +221,7 @@ class Election:
 
 def removed_nodes(nodes: PatroniNodes) -> list[str]:
     """The nodes that haop.toml no longer has, or has on another host."""
-    others = (name for name in nodes.runtime.orphans() if name.partition("@")[0] not in registry.names())
+    others = (name for name in nodes.runtime.orphans() if name.partition("@")[0] not in features.sidecar_names())
     return [name for name in others if not name.startswith((VOTER, WATCHER, PROXY))]
 
 

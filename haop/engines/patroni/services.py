@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from haop.backup.config import Archive
 from haop.etcd import https
 from haop.model import admission, authentication
 from haop.model.authentication import METRICS, derived_password
@@ -15,11 +16,10 @@ from haop.model.config.hosts import ETCD_VERSION, PACES, PROXY, SOCKET, VOTER, W
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
+from haop.monitoring.config import GATHERED, Monitoring
 from haop.postgres import queries
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
-from haop.sidecars.backup import Archive
-from haop.sidecars.monitoring import GATHERED, Monitoring
 from haop.system.resources import shipped
 
 _ETCD = "gcr.io/etcd-development/etcd"

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from haop import features
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
@@ -13,7 +14,6 @@ from haop.postgres.log import complaints
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
 from haop.runtimes.local import processes
-from haop.sidecars import registry
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -68,7 +68,7 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
             f"the volumes of this cluster have its former name {former}; as {spec.name} it would start empty",
             hint=f'set name = "{former}" in {CONFIG}; for a new cluster, run haop init in another folder',
         )
-    for name in (*(node.name for node in spec.nodes), "cluster", *registry.keeping_data()):
+    for name in (*(node.name for node in spec.nodes), "cluster", *features.sidecars_with_data()):
         containers.volume_exists(name)
     for name, volume in spec.adopted.items():
         check_adopted(containers.client, name, volume)

@@ -15,10 +15,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from haop import features
 from haop.errors import HaopError
 from haop.model import authentication, session
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.monitoring.config import SOCKET, Monitoring
 from haop.project import Project
 from haop.runtimes import fence_marker
 from haop.runtimes.base import STOP_SECONDS, Step
@@ -27,8 +29,6 @@ from haop.runtimes.compose import preflight, scripts
 from haop.runtimes.compose import stack as secret_files
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack, is_node
-from haop.sidecars import registry
-from haop.sidecars.monitoring import SOCKET, Monitoring
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -348,7 +348,7 @@ class ComposeRuntime:
         if not volumes:
             existing = [node.name for node in self._spec.nodes if self.stack.containers.inspect(node.name)]
             self.stack.making.require_nothing_outside(existing)
-        for name in (*(node.name for node in self._spec.nodes), "cluster", *registry.keeping_data()):
+        for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
         tell = say if not volumes else lambda line: say(line) if "Volume" in line and "Removing" not in line else None
         self.stack.compose.run("down", *(["--volumes"] if volumes else []), say=tell)

@@ -7,6 +7,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from haop import features
 from haop.docker.compose import Compose
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
@@ -16,7 +17,6 @@ from haop.project import ENV, Project
 from haop.runtimes.base import Step
 from haop.runtimes.compose import logs, preflight
 from haop.runtimes.compose.fence import ContainerFence
-from haop.sidecars import registry
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +32,7 @@ CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 def is_node(spec: ClusterSpec, name: str) -> bool:
     """Whether a service is a node and not a sidecar; also true of a node that `haop.toml` no longer names."""
-    return name not in registry.names() or any(node.name == name for node in spec.nodes)
+    return name not in features.sidecar_names() or any(node.name == name for node in spec.nodes)
 
 
 class ContainerMaking:

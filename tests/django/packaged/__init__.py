@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from haop.operations.cluster import Cluster
+from haop.cluster import Cluster
 from tests.django.serving import REPOSITORY, urls
 
 HERE = Path(__file__).parent

@@ -1,0 +1,367 @@
+"""The existing container that `haop adopt` takes over, and the Compose project that it belongs to."""
+
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+import docker
+from docker.errors import APIError, NotFound
+
+from haop.adoption.types import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
+from haop.docker.containers import GUEST, IDENTITY
+from haop.docker.engine import connect, translated
+from haop.docker.execution import run_inside
+from haop.docker.volumes import users
+from haop.errors import HaopError, Refused
+from haop.model import session
+from haop.system.programs import run
+
+_SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"
+_FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "config_files", "environment_file"))
+_ONEOFF = "com.docker.compose.oneoff"
+_STOP_SECONDS = 600
+_BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
+_SHARED_NETWORKS = {"bridge", "host", "none"}
+
+_ASK, _MOVE, _MOVE_BACK = (
+    (Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh", "move_back.sh")
+)
+_UNLOGGED = "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
+# These override settings of the server, the database or the role that could make a session fail.
+_OPTIONS = {"PGOPTIONS": session.options(session.superuser(15))}
+
+_CREATE_POSTGRES = """
+SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') \\gexec
+"""
+
+_START_SECONDS = 600.0  # an image may have to be pulled or built
+
+
+class Foreign:
+    """Reads one container through Docker, and changes as little of it as possible."""
+
+    def __init__(self, client: docker.APIClient) -> None:
+        self._client = client
+
+    def find(self, word: str, folder: Path | None = None) -> OldContainer:
+        """Find a container by its name or ID, its Compose service, or its volume; first the service of that folder.
+
+        Raises:
+            Refused: no container matches, or several do.
+        """
+        with translated("list containers"):
+            listed: list[dict[str, Any]] = self._client.containers(all=True)
+        named = [c for c in listed if f"/{word}" in c["Names"] or (len(word) >= 12 and c["Id"].startswith(word))]
+        serving = [c for c in listed if c["Labels"].get(_SERVICE) == word and c["Labels"].get(_ONEOFF) != "True"]
+        here = [c for c in serving if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()]
+        found = here or named or serving or users(self._client, word, stopped=True)
+        if len(found) != 1:
+            names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
+            if found:
+                hint = "for a service, change to the folder of its (first) Compose file; else name one container"
+                raise Refused(f"several containers match '{word}': {names}", hint=hint)
+            hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
+            raise Refused(f"there is no container '{word}'", hint=hint)
+        with translated(f"inspect {word}"):
+            return self._described(self._client.inspect_container(found[0]["Id"]))
+
+    def _described(self, found: Mapping[str, Any]) -> OldContainer:
+        config, host, labels = found["Config"], found["HostConfig"], found["Config"]["Labels"] or {}
+        environment = dict(entry.partition("=")[::2] for entry in config["Env"] or [])
+        mounts = tuple(
+            Mount(m.get("Name") or m["Source"], m["Destination"], bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))))
+            for m in found["Mounts"]
+            if m["Type"] in {"volume", "bind"}
+        )
+        state, neighbours = found["State"], self._neighbours(found)
+        running = state["Running"] and not state["Paused"] and not state["Restarting"]
+        return OldContainer(
+            id=found["Id"],
+            name=found["Name"].lstrip("/"),
+            image=self._image(config["Image"], found["Image"]),
+            service=labels.get(_SERVICE),
+            stack=labels.get(_STACK),
+            project=_project(labels),
+            running=running,
+            restart=_policy(host["RestartPolicy"]),
+            removed_when_stopped=bool(host["AutoRemove"]),
+            ours=IDENTITY in labels or GUEST in labels,
+            user=config["User"],
+            environment=environment,
+            password=self._password(found["Id"], environment) if running else "",
+            variables=self._variables(found),
+            mounts=mounts,
+            published=_published(host["PortBindings"] or {}),
+            is_public=_is_public(host),
+            host_network=host["NetworkMode"] == "host",
+            limits=_limits(host),
+            neighbours=_names(neighbours),
+            dumpers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
+            sharers=self._sharers(found["Id"], mounts, environment.get("PGDATA", "")),
+        )
+
+    def ask(self, old: OldContainer, query: str) -> OldServer:
+        """Query the container's server.
+
+        Raises:
+            Refused: the server does not answer.
+        """
+        try:
+            answer = json.loads(self._sql(old, query, {"PGOPTIONS": "-c search_path=pg_catalog"}))
+        except HaopError as error:
+            hint = "is that the service of the database? haop runs `psql` inside it: check that it can connect there"
+            raise Refused(f"{old.name}: {error.message}", hint=hint) from error
+        data = answer["data"]
+        disk = self._shell(
+            old.id, 'df -Pk / | tail -n 1; find "$HAOP_DATA" -maxdepth 1 -type l', "root", {"HAOP_DATA": data}
+        )
+        free, *links = disk.splitlines()
+        return OldServer.from_rows(answer, [PurePosixPath(link).name for link in links], int(free.split()[3]) * 1024)
+
+    def give_passwords(self, old: OldContainer, roles: Sequence[tuple[str, bool, str]]) -> None:
+        """Set passwords of roles in the running server.
+
+        Args:
+            old: its container.
+            roles: name, whether to create it as a superuser if missing, SCRAM verifier. Names are quoted here.
+        """
+        lines, variables = [_UNLOGGED], {}
+        for number, (name, container, verifier) in enumerate(roles):
+            variables[f"HAOP_VERIFIER_{number}"] = verifier
+            quoted = name.replace('"', '""')
+            lines.append(f"\\getenv verifier HAOP_VERIFIER_{number}")
+            if container:
+                lines.append(_CREATE_POSTGRES)
+            rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if container else "LOGIN"
+            lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
+        self._sql(old, "\n".join(lines), variables | _OPTIONS)
+
+    def make_roles(self, old: OldContainer, query: str, roles: Mapping[str, tuple[str, str]]) -> None:
+        """Create haop's roles in the running server, so that the endpoint can log in as soon as a node runs.
+
+        Args:
+            old: its container.
+            query: roles.sql.
+            roles: purpose to name and SCRAM verifier.
+        """
+        settings = {"adopted": "on"}
+        for purpose, (name, verifier) in roles.items():
+            settings |= {purpose: name, f"{purpose}_verifier": verifier}
+        lines = ["\\connect postgres", _UNLOGGED]
+        for key in settings:
+            lines += [f"\\getenv value HAOP_{key.upper()}", f"SELECT FROM set_config('haop.{key}', :'value', false);"]
+        variables = {f"HAOP_{key.upper()}": value for key, value in settings.items()}
+        self._sql(old, "\n".join([*lines, query]), variables | _OPTIONS)
+
+    def drop_roles(self, old: OldContainer, own: Sequence[str], superuser: str | None) -> None:
+        """Drop haop's roles, and the superuser that it has made; one that has objects in another database stays."""
+        lines = ["\\connect postgres", "\\set ON_ERROR_STOP off"]
+        for number in range(len(own)):
+            lines += [
+                f"\\getenv role HAOP_ROLE_{number}",
+                'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
+            ]
+        lines += [f'DROP ROLE "{superuser}";'] if superuser else []
+        self._sql(old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own)} | _OPTIONS)
+
+    def remove_volume(self, name: str) -> None:
+        """Remove a volume, unless it is missing or in use."""
+        with suppress(APIError):
+            self._client.remove_volume(name)
+
+    def checkpoint(self, old: OldContainer) -> None:
+        """Write what has changed, while clients still work: the shutdown then has little left to write."""
+        self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second has what was changed during the first
+
+    def tag(self, old: OldContainer, name: str) -> None:
+        """Give the image that runs another name."""
+        repository, _, tag = name.partition(":")
+        with translated(f"tag the image of {old.name}"):
+            self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
+
+    def stop(self, container: str) -> None:
+        """Stop the container cleanly and disable its restarts, if it still exists: haop changes nothing else of it."""
+        with translated("stop the container"), suppress(NotFound):
+            self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
+            self._client.stop(container, timeout=_STOP_SECONDS)
+
+    def start(self, container: str, restart: str) -> None:
+        """Start it again, with its former restart policy."""
+        name, _, count = restart.partition(":")
+        with translated("start the container"):
+            policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
+            self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
+            self._client.start(container)
+
+    def move(self, container: str, image: str, taken: Taken, cluster: str) -> None:
+        """Rename the data directory within its volume to the path that the cluster's nodes use.
+
+        Raises:
+            HaopError: another container uses the volume, or the server was not shut down cleanly.
+        """
+        working = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
+        if others := [c["Names"][0].lstrip("/") for c in working]:
+            raise HaopError(
+                f"container {', '.join(others)} uses {taken.volume}", hint="stop it, then run haop adopt again"
+            )
+        code, output = self._in_volume(_MOVE, image, taken, {"CLUSTER": cluster})
+        if code:
+            hint = f"docker start {container}, then run haop adopt again" if code == 3 else "run haop adopt again"
+            raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
+
+    def move_back(self, image: str, taken: Taken, slots: Sequence[str]) -> None:
+        """Give the data directory of a primary that was shut down its former place and settings, without these slots.
+
+        Raises:
+            Refused: it is not such a one.
+            HaopError: it failed; call it again.
+        """
+        code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
+        if code:
+            kind = Refused if code in {3, 4} else HaopError
+            raise kind(f"cannot give back {taken.volume}: {output}", hint="run it again: haop adopt --undo")
+
+    def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
+        """Run a script in a temporary container that mounts only this volume; its exit code and last lines."""
+        variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
+        with translated(f"move the data in {taken.volume}"):
+            helper = self._client.create_container(
+                image,
+                ["-c", script],
+                entrypoint=["sh"],
+                user="root",
+                environment=variables,
+                host_config=self._client.create_host_config(binds=[f"{taken.volume}:/volume"], network_mode="none"),
+            )["Id"]
+            try:
+                self._client.start(helper)
+                code = self._client.wait(helper, timeout=_STOP_SECONDS)["StatusCode"]
+                return code, " / ".join(self._client.logs(helper).decode(errors="replace").strip().splitlines()[-3:])
+            finally:
+                self._client.remove_container(helper, force=True, v=False)  # the volume may be an anonymous one
+
+    def _variables(self, found: Mapping[str, Any]) -> tuple[str, ...]:
+        configs = [found["Config"]]
+        if stack := (found["Config"]["Labels"] or {}).get(_STACK):
+            with translated(f"inspect the containers of {stack}"), suppress(NotFound):
+                listed = self._client.containers(filters={"label": f"{_STACK}={stack}"})
+                configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
+        return tuple(dict.fromkeys(entry.partition("=")[2] for config in configs for entry in config["Env"] or ()))
+
+    def _sql(self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None) -> str:
+        environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
+        return self._shell(old.id, _ASK, "postgres", {**environment, **(variables or {})})
+
+    def _shell(self, container: str, script: str, user: str, variables: Mapping[str, str] | None = None) -> str:
+        with translated("run a program in the container"):
+            done = run_inside(self._client, container, ["sh", "-c", script], user=user, variables=variables)
+        if done.code:
+            last = done.err.strip().splitlines()[-2:]
+            raise HaopError(f"the database does not answer: {' / '.join(last) or f'exit code {done.code}'}")
+        return done.out
+
+    def _password(self, container: str, environment: Mapping[str, str]) -> str:
+        if password := environment.get("POSTGRES_PASSWORD"):
+            return password
+        file = environment.get("POSTGRES_PASSWORD_FILE")
+        with suppress(HaopError):  # the password is then unknown
+            return self._shell(container, 'cat "$POSTGRES_PASSWORD_FILE"', "root").rstrip("\n") if file else ""
+        return ""
+
+    def _image(self, name: str, identity: str) -> str:
+        """An exact reference to this image: a tag may move to an image whose libraries sort text differently."""
+        with translated(f"inspect the image {name}"):
+            image = self._client.inspect_image(identity)  # type: ignore[no-untyped-call]
+        repository = name.partition("@")[0].rpartition(":")[0] or name
+        digests = image["RepoDigests"] or []
+        if exact := next((d for d in digests if d.partition("@")[0] == repository), digests[0] if digests else None):
+            return str(exact)
+        if not {name, f"{name}:latest"}.isdisjoint(image["RepoTags"] or []):
+            return name
+        hint = f"give the running image a tag: docker tag {identity[7:19]} NAME; then run the service with that tag"
+        raise Refused(f"{name} is now another image than the one that runs, which is in no registry", hint=hint)
+
+    def _neighbours(self, found: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+        listed: dict[str, Mapping[str, Any]] = {}
+        for network in found["NetworkSettings"]["Networks"]:
+            if network not in _SHARED_NETWORKS:
+                with translated(f"inspect the network {network}"):
+                    listed |= {c["Id"]: c for c in self._client.containers(filters={"network": network})}
+        return [each for key, each in listed.items() if key != found["Id"]]
+
+    def _sharers(self, own: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
+        taken = Taken.of(mounts, data, 15) if data else None
+        others = [c for c in users(self._client, taken.volume) if c["Id"] != own] if taken else []
+        return tuple(sorted(c["Names"][0].lstrip("/") for c in others))
+
+
+@contextmanager
+def foreign() -> Iterator[Foreign]:
+    """A connection to Docker for this block."""
+    with closing(connect()) as client:
+        yield Foreign(client)
+
+
+def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
+    return tuple(sorted(each["Names"][0].lstrip("/") for each in containers))
+
+
+def _project(labels: Mapping[str, str]) -> ComposeProject | None:
+    if not all(labels.get(key) for key in (_STACK, _FOLDER, _FILES)):
+        return None
+    files, env_files = (tuple(filter(None, labels.get(key, "").split(","))) for key in (_FILES, _ENV_FILES))
+    return ComposeProject(name=labels[_STACK], folder=labels[_FOLDER], files=files, env_files=env_files)
+
+
+def _is_public(host: Mapping[str, Any]) -> bool:
+    addresses = (each["HostIp"] for bindings in (host["PortBindings"] or {}).values() for each in bindings or ())
+    return any(not address.startswith(("127.", "::1")) for address in addresses)
+
+
+def _policy(policy: Mapping[str, Any]) -> str:
+    name, count = policy.get("Name") or "no", policy.get("MaximumRetryCount") or 0
+    return f"{name}:{count}" if count else str(name)
+
+
+def _limits(host: Mapping[str, Any]) -> str:
+    """The container's resource limits that differ from a node's; "" if none do."""
+    memory, cpus, shared = host["Memory"] or 0, host["NanoCpus"] or 0, host["ShmSize"] or 0
+    parts = [f"memory {memory >> 20}m" if memory else "", f"cpus {cpus / 1e9:g}" if cpus else ""]
+    return ", ".join(part for part in (*parts, f"shm_size {shared >> 20}m" if shared > 2**28 else "") if part)
+
+
+def _published(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
+    """Each port of the container with its published address and port; ports that Docker chose are left out."""
+    found = {}
+    for inside, outside in bindings.items():
+        port, _, protocol = inside.partition("/")
+        if protocol == "tcp" and outside and outside[0]["HostPort"]:
+            found[int(port)] = (outside[0]["HostIp"], int(outside[0]["HostPort"]))
+    return found
+
+
+def service(project: ComposeProject, name: str) -> dict[str, Any]:
+    """What all files of the project together say about a service.
+
+    Raises:
+        CommandFailed: Compose cannot read them, or they have no such service.
+    """
+    found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", name))["services"][name]
+    return found
+
+
+def start(project: ComposeProject, name: str) -> None:
+    """Create the container of one service anew if its files have changed, and start it."""
+    _compose(project, "up", "--detach", "--no-deps", name)
+
+
+def _compose(project: ComposeProject, *arguments: str) -> str:
+    options = ["--project-name", project.name, "--project-directory", project.folder]
+    options += [word for file in project.env_files for word in ("--env-file", file)]
+    options += [word for file in project.files for word in ("--file", file)]
+    argv = ("docker", "compose", *options, *arguments)
+    return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_START_SECONDS).stdout

@@ -1,0 +1,227 @@
+"""The tables `[backup]` and `[offsite]` of `haop.toml`, and the services that they become."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import ClassVar, Self
+
+from haop.errors import BadConfiguration
+from haop.model import authentication
+from haop.model.config.sections import IMAGE
+from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.table import SpecError, Table, minutes_or_months
+from haop.model.service import Service, Volume
+from haop.model.sync_standby_names import ARCHIVE
+
+_FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
+_HOST = re.compile(r"[a-z][a-z0-9-]*")
+_TIME = re.compile(r"([01]\d|2[0-3]):[0-5]\d")
+_SECRETS = "/dev/shm/haop"  # noqa: S108 - the container's own memory; its script makes the folder
+_DAY = 24 * 3600.0
+# To change the owner of the repository's folder, and to switch to the servers' user.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "SETGID", "SETUID")
+
+_STORE = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*")
+_SFTP = re.compile(
+    r"sftp://(?P<user>[A-Za-z0-9_][A-Za-z0-9._-]*)@(?P<host>[A-Za-z0-9][A-Za-z0-9.-]*)(:(?P<port>\d{1,5}))?"
+    r"(?P<path>(/~)?(/[A-Za-z0-9._-]+)+)"
+)
+_HOST_KEY = re.compile(r"(?:\S+ )?((?:ssh-ed25519|ssh-rsa|ecdsa-sha2-nistp\d+) AAAA[A-Za-z0-9+/]+=*)(?: .*)?")
+_EXPECTED = "s3://BUCKET, s3://BUCKET/PREFIX or sftp://USER@HOST:PORT/FOLDER"
+_URL = re.compile(r"https?://[^\s\"'$]+")
+_REGION = re.compile(r"[a-z0-9-]+")
+_LIMIT = re.compile(r"\d+(\.\d+)?[kMG]")
+_IMAGE = "rclone/rclone:1"
+# The repository belongs to the servers' user.
+_OFFSITE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Archive(Sidecar):
+    """The table `[backup]` of `haop.toml`."""
+
+    name: ClassVar[str] = "backup"
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
+    slots: ClassVar[tuple[str, ...]] = (ARCHIVE,)  # on every node
+    logs_as_node: ClassVar[bool] = True
+    templates: ClassVar[tuple[str, ...]] = ("backup.sh",)
+
+    repository: str  # a folder of this machine, best on another disk
+    host: str | None = None  # with that folder
+    times: tuple[str, ...] = ("03:00",)  # of the day, UTC
+    full_seconds: float = 7 * _DAY
+    keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
+    ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
+    minimum: int = 2
+    try_seconds: float = 7 * _DAY
+    zero_loss: bool = False
+    accept_same_disk: bool = False  # as that of the database
+    port: int = 0  # it listens on none
+    image: str | None = None  # that of the nodes
+
+    @classmethod
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """The archive, if `haop.toml` has the table."""
+        if not given:
+            return None
+        ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
+        keep_seconds = table.duration("keep", 30 * _DAY)
+        made = cls(
+            repository=table.shaped("repository", _FOLDER, "the absolute path of a folder") or "",
+            host=table.shaped("host", _HOST, "the name of a host"),
+            times=table.texts("times") if "times" in table.values else ("03:00",),
+            full_seconds=table.duration("full_every", 7 * _DAY),
+            keep_seconds=None if ambiguous_keep else keep_seconds,
+            ambiguous_keep=ambiguous_keep,
+            minimum=table.whole("minimum", at_least=1, default=2),
+            try_seconds=table.duration("test_every", 7 * _DAY),
+            zero_loss=table.flag("zero_loss", default=False),
+            accept_same_disk=table.flag("accept_same_disk", default=False),
+        )
+        table.close()
+        if not made.repository:
+            raise SpecError(
+                table.key("repository"), "missing; expected the absolute path of a folder, best on another disk"
+            )
+        if wrong := next((time for time in made.times if not _TIME.fullmatch(time)), None):
+            raise SpecError(table.key("times"), f"expected times of the day in UTC, such as 03:00, not {wrong!r}")
+        return made
+
+    @property
+    def wal(self) -> PurePosixPath:
+        """See `backup.sh`."""
+        return PurePosixPath(self.repository, "wal")
+
+    def service(self, around: Surroundings) -> Service:
+        """The service; the repository has the same path inside it, so that a backup is where `haop.toml` says."""
+        users = {key: around.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
+        lines = [
+            authentication.line(place, user, around.secrets[f"{key}_PASSWORD"])
+            for place in around.places
+            for key, user in users.items()
+        ]
+        secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": around.authority} if around.authority else {})}
+        return Service(
+            name=self.name,
+            image=around.image,
+            script="backup.sh",
+            port=self.port,
+            listens_on=0,
+            environment={
+                "HAOP_REPOSITORY": self.repository,
+                "HAOP_BINDIR": "",
+                "HAOP_SECRETS": _SECRETS,
+                "HAOP_REPLICATION_USER": users["REPLICATION"],
+                "HAOP_MONITOR_USER": users["MONITOR"],
+                "HAOP_HOSTS": " ".join(place.host for place in around.places),
+                "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
+                "HAOP_TIMES": " ".join(self.times),
+                "HAOP_FULL": f"{self.full_seconds:.0f}",
+                "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
+                "HAOP_MINIMUM": str(self.minimum),
+                "HAOP_TRY": f"{self.try_seconds:.0f}",
+                "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",
+            },
+            secrets={PurePosixPath(name): text for name, text in secrets.items()},
+            volume=Volume(target=self.repository, source=self.repository),
+            capabilities=_CAPABILITIES,
+            stop_signal="SIGTERM",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offsite(Sidecar):
+    """The table `[offsite]` of `haop.toml`."""
+
+    name: ClassVar[str] = "offsite"
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
+    serves: ClassVar[bool] = False
+    logs_as_node: ClassVar[bool] = True
+    keys: ClassVar[tuple[str, ...]] = ("OFFSITE_KEY_ID", "OFFSITE_KEY", "OFFSITE_PASSWORD")
+    templates: ClassVar[tuple[str, ...]] = ("offsite.sh",)
+
+    store: str  # bucket and prefix; or a path
+    sftp: str = ""  # user, host and port
+    host_keys: tuple[str, ...] = ()
+    endpoint: str = ""  # that of Amazon
+    region: str = ""
+    limit: str = "0"  # bytes per second, as rclone writes them; 0: none
+    port: int = 0
+    image: str | None = _IMAGE
+
+    @classmethod
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """The copy, if `haop.toml` has the table."""
+        if not given:
+            return None
+        if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it
+            raise SpecError(table.key("store"), "has a password; that belongs into .env, as OFFSITE_KEY")
+        store = table.shaped("store", re.compile(f"{_STORE.pattern}|{_SFTP.pattern}"), _EXPECTED) or ""
+        sftp = _SFTP.fullmatch(store)
+        if sftp and not 0 < int(sftp["port"] or 22) < 2**16:
+            raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp['port']}")
+        is_one = isinstance(table.values.get("host_key"), str)
+        pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
+        made = cls(
+            store=sftp["path"].removeprefix("/~/") if sftp else store.removeprefix("s3://"),
+            sftp=f"{sftp['user']} {sftp['host']} {sftp['port'] or 22}" if sftp else "",
+            host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
+            endpoint=table.shaped("endpoint", _URL, "the URL of the store") or "",
+            region=table.shaped("region", _REGION, "the name of a region such as eu-central-1") or "",
+            limit=table.shaped("limit", _LIMIT, "bytes per second, such as 5M") or "0",
+            image=table.shaped("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
+        )
+        table.close()
+        if not made.store:
+            raise SpecError(table.key("store"), f"missing; expected {_EXPECTED}")
+        return made
+
+    @property
+    def required_keys(self) -> tuple[str, ...]:
+        """With SFTP the user is in `haop.toml`, and OFFSITE_KEY may be a private key, which has line breaks."""
+        return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
+
+    def service(self, around: Surroundings) -> Service:
+        """The service; keys and password are in files that only it can read."""
+        if not isinstance(archive := around.beside.get(Archive.name), Archive):
+            raise BadConfiguration(
+                "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
+            )
+        secrets = {name: around.secrets.get(f"OFFSITE_{name.upper()}", "") for name in ("key_id", "key", "password")}
+        if not secrets["key"]:
+            hint = "add OFFSITE_KEY=... to .env: the user's password, or a private key in double quotes"
+            raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)
+        sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
+        return Service(
+            name=self.name,
+            image=self.image,
+            script="offsite.sh",
+            port=self.port,
+            listens_on=0,
+            user="root",
+            environment={
+                "HAOP_REPOSITORY": archive.repository,
+                "HAOP_SECRETS": "/run/secrets",
+                "HAOP_STORE": self.store,
+                "HAOP_ENDPOINT": self.endpoint,
+                "HAOP_REGION": self.region,
+                "HAOP_LIMIT": self.limit,
+                **sftp,
+                # What the schedule removes is older.
+                "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
+            },
+            secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
+            volume=Volume(target=archive.repository, source=archive.repository),
+            capabilities=_OFFSITE_CAPABILITIES,
+            stop_signal="SIGTERM",
+        )
+
+
+def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:
+    """The pinned keys, each as ssh-keyscan prints it, with or without the host's name."""
+    how = f"the host's public keys, as this prints them: ssh-keyscan -p {port} {host}"
+    keys = [_HOST_KEY.fullmatch(text.strip()) for text in texts]
+    if not keys or not all(keys):
+        raise SpecError("offsite.host_key", f"{'expected' if keys else 'missing; expected'} a list of {how}")
+    return tuple(key[1] for key in keys if key)

@@ -1,0 +1,174 @@
+"""What `haop status` says about backups."""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from haop.backup import commands
+from haop.backup.config import Archive
+from haop.backup.repository import Health
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.config.sections import layout
+from haop.model.finding import Finding, Severity
+from haop.model.service import State
+from haop.model.status import ClusterStatus
+from haop.model.text import elapsed, size
+from haop.system.clock import SYSTEM_CLOCK
+
+_LATE = timedelta(minutes=2)
+_UNCOPIED = timedelta(minutes=15)
+_RIVAL = timedelta(days=1)  # for so long after its last write
+_FULL = 0.05  # of the disk
+
+
+def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """The problems of the repository, if `haop.toml` names one and its service runs."""
+    archive = cluster.project.spec.sidecars.get(Archive.name)
+    if not isinstance(archive, Archive) or cluster.runtime.state(Archive.name).state is not State.RUNNING:
+        return
+    if _shares_disk(cluster, archive.repository):
+        yield Finding(
+            code="backup-disk",
+            severity=Severity.INFO if archive.accept_same_disk else Severity.WARNING,
+            node=Archive.name,
+            message=f"the backups are on the disk of the database: if it fails, both are gone ({archive.repository})",
+            hint=None
+            if archive.accept_same_disk
+            else (
+                "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
+                "accept_same_disk = true under [backup]"
+            ),
+        )
+    try:
+        found = commands.health(cluster)
+    except HaopError as error:
+        yield Finding(
+            code="backup-unknown",
+            severity=Severity.WARNING,
+            node=Archive.name,
+            message=f"the state of the backups is unknown: {error.message}",
+            hint="haop logs",
+        )
+        return
+    yield from assess(found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times))
+
+
+def _shares_disk(cluster: Cluster, repository: str) -> bool:
+    """Whether a node's data are on the same device."""
+    spec, runtime = cluster.project.spec, cluster.runtime
+    if not spec.places:
+        # Docker's default place; if its data are elsewhere, this says nothing.
+        return shares_disk(repository, Path("/var/lib/docker") if spec.in_containers else cluster.project.state)
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
+
+    assert isinstance(runtime, HostsRuntime)
+    here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]
+    with suppress(HaopError):  # it may not run
+        wanted = {Archive.name: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
+        devices = [runtime.containers(name).execute(name, "stat", "-c", "%d", path) for name, path in wanted.items()]
+        return len(devices) == 2 and devices[0] == devices[1]
+    return False
+
+
+def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
+    """The problems that the service itself knows of. Pure."""
+    yield from _second_writers(found, now)
+    if not found.restorable:
+        soon = scheduled and not found.failed
+        yield Finding(
+            code="backup-none",
+            severity=Severity.INFO if soon else Severity.ERROR,
+            node=Archive.name,
+            message="no backup can be restored to the present" + ("; the first one will be taken now" if soon else ""),
+            hint="see it: haop backup list" if soon else "take one: haop backup",
+        )
+    if found.anew:
+        yield Finding(
+            code="backup-anew",
+            severity=Severity.WARNING,
+            node=Archive.name,
+            message="the backups have begun anew: what this cluster had before is not in their folder",
+            hint="is its disk mounted? if the folder is new on purpose, this ends after a week",
+        )
+    if found.failed:
+        yield Finding(
+            code="backup-failed",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"the last scheduled backup failed: {found.failed}",
+            hint="try again: haop backup",
+        )
+    # Either may be well without the other: WAL is copied, and backups are not.
+    late = any(since and now - since > _UNCOPIED for since in (found.copied, found.uncopied_since))
+    if late or (found.uncopied and not found.copied):
+        last = f"the last complete one is {elapsed(found.copied, now)} old" if found.copied else "there has been none"
+        yield Finding(
+            code="offsite-failed",
+            severity=Severity.ERROR,
+            node="offsite",
+            message=f"the backups are not copied to the offsite store: {found.uncopied or 'no answer'}; {last}",
+            hint="see when it began: haop logs --node offsite",
+        )
+    if found.untried:
+        yield Finding(
+            code="backup-untested",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"a backup could not be restored for a test: {found.untried}",
+            hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
+        )
+    if has_primary and found.current and now - found.current > _LATE:
+        yield Finding(
+            code="backup-behind",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"no WAL has arrived in the archive for {elapsed(found.current, now)}: newer writes have no backup",
+            hint="see why: haop logs --node backup",
+        )
+    if found.free_share is not None and found.free_share < _FULL:
+        yield Finding(
+            code="backup-disk-full",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"the disk of the backups is almost full: {size(found.free_bytes or 0)} left",
+            hint="remove old backups: lower backup.keep in haop.toml, haop up, haop backup prune",
+        )
+
+
+def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
+    if found.conflict:
+        yield Finding(
+            code="backup-second-writer",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"this cluster archives nothing: {found.conflict}",
+            hint="give one of the two an empty folder as backup.repository in haop.toml, then: haop up",
+        )
+    for name in found.displaced:
+        yield Finding(
+            code="backup-second-writer",
+            severity=Severity.WARNING,
+            node=Archive.name,
+            message=f"a cluster that was restored from the repository has written to it; that is in displaced/{name}",
+            hint="if it was a rehearsal, delete that folder of the repository; for the next one: haop copy",
+        )
+    if found.rival and now - found.rival[0] < _RIVAL:
+        at, line = found.rival
+        yield Finding(
+            code="offsite-second-writer",
+            severity=Severity.WARNING,
+            node="offsite",
+            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as the line {line}",
+            hint="remove [offsite] from the one that is not production; see both: haop backup list --offsite",
+        )
+
+
+def shares_disk(repository: str, folder: Path) -> bool:
+    """Whether two folders are on the same device; False if that cannot be seen."""
+    try:
+        return os.stat(repository).st_dev == folder.stat().st_dev  # noqa: PTH116 - a string from haop.toml
+    except OSError:
+        return False

@@ -1,0 +1,180 @@
+"""The inputs of a table restore: the manifest and rows that the restored copy prints, and the live objects."""
+
+import json
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from haop.errors import HaopError
+from haop.postgres.connection import BoundedConnection
+from haop.postgres.queries import query
+
+RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
+
+_END = b"\n\\.\n"  # COPY doubles each backslash of a value, so no row looks like this
+
+# Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and comes along.
+_FINGERPRINTS_AT_MOST = 30_000
+_FINGERPRINTS_AN_ARGUMENT = 2_000
+_FINGERPRINTS = """
+    SELECT concat(
+        name, ',', CASE WHEN has_schema_privilege(%(user)s::name, namespace, 'USAGE') THEN definition END,
+        ',', file, ',', position
+    ) FROM ({}) AS fingerprints ORDER BY classid = 'pg_class'::regclass, objid LIMIT %(most)s"""
+_EXTENSIONS = "SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace"
+
+
+class Argument(NamedTuple):
+    """The type of an argument of a function or an operator."""
+
+    schema: str
+    name: str
+    array: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    """An object that is restored."""
+
+    key: int
+    unit: int  # the key of the table or type that it is a part of; else its own
+    kind: str  # as ALTER names it
+    schema: str  # the new one
+    name: str
+    home: str  # the schema that it was in
+    arguments: tuple[Argument, ...] = ()
+    owner: str = ""  # the former one
+    asked: bool = False  # else it comes because it is needed
+    named: bool = False  # in the text of a function
+    definition: str | None = None  # of such a function
+    follows: bool = False  # its table, into another schema
+    definer: bool = False  # a SECURITY DEFINER function
+    private: bool = False  # a function that PUBLIC could not execute
+
+    @property
+    def whole(self) -> bool:
+        """Whether it is no part of another object."""
+        return self.key == self.unit
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Manifest:
+    """The objects, and how to load them."""
+
+    objects: Sequence[Item]  # those that were asked for first, in that order
+    needs: Sequence[tuple[int, int]]  # a unit, and one that it depends on
+    loads: Sequence[tuple[int, str]]  # a unit, and the COPY for the next rows
+    sequences: Sequence[str]  # statements that set them
+    extensions: Mapping[str, str]  # needed and gone, each with its schema
+    reused: Sequence[str]  # objects of the live database, in words
+    used_schemas: Sequence[str]
+    authors: Sequence[str]  # the former owners of all that is restored or used
+    left_out: Mapping[str, Sequence[str]]  # names, by their kind
+
+    @classmethod
+    def parse(cls, text: bytes) -> "Manifest":
+        """From its JSON."""
+        found = json.loads(text)
+        found["objects"] = [
+            Item(**{**each, "arguments": tuple(map(Argument._make, each["arguments"]))}) for each in found["objects"]
+        ]
+        return cls(**{**found, "extensions": dict(found["extensions"]), "left_out": dict(found["left_out"])})
+
+    @property
+    def schemas(self) -> list[str]:
+        """The new schemas."""
+        return sorted({each.schema for each in self.objects})
+
+
+class Printed:
+    """The manifest and both texts of SQL, which it waits for; then the rows of one table after the other.
+
+    Raises:
+        HaopError: the text is not complete.
+    """
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = pieces
+        self._unread = bytearray()
+        self.manifest = Manifest.parse(self._line())
+        self.before, self.after = [self._take(int(size)) for size in self._line().split()]
+
+    def rows(self) -> Iterator[bytes]:
+        """The rows of the next table, in pieces of any size."""
+        self._need(len(_END) - 1)
+        if not self._unread.startswith(_END[1:]):
+            while (end := self._unread.find(_END)) < 0:
+                yield self._take(max(0, len(self._unread) - len(_END)))
+                self._need(len(self._unread) + 1)
+            yield self._take(end + 1)
+        self._take(len(_END) - 1)
+
+    def finish(self) -> None:
+        """Wait for the end of the script, which may still fail."""
+        if self._unread or any(self._pieces):
+            raise HaopError("the restored copy has printed more than its tables")
+
+    def _line(self) -> bytes:
+        while (end := self._unread.find(b"\n")) < 0:
+            self._need(len(self._unread) + 1)
+        return self._take(end + 1)
+
+    def _take(self, size: int) -> bytes:
+        self._need(size)
+        taken = bytes(self._unread[:size])
+        del self._unread[:size]
+        return taken
+
+    def _need(self, size: int) -> None:
+        while len(self._unread) < size:
+            if (piece := next(self._pieces, None)) is None:
+                raise HaopError("the restored copy has ended before it printed all tables")
+            self._unread += piece
+
+
+@dataclass(frozen=True, slots=True)
+class Names:
+    """The names of a database that a restored object may meet."""
+
+    schemas: Collection[str]
+    taken: Collection[tuple[str, str, str, tuple[Argument, ...]]]  # kind, schema, name, arguments
+    keywords: Collection[str]  # that need quotes
+
+    def has(self, kind: str, schema: str, name: str, arguments: tuple[Argument, ...] = ()) -> bool:
+        """Whether an object of that kind cannot have this name. Relations and types share their names."""
+        shared = kind in {"VIEW", "MATERIALIZED VIEW", "SEQUENCE", "INDEX", "TYPE"}
+        return ("TABLE" if shared else kind, schema, name, arguments) in self.taken
+
+
+def has_database(link: BoundedConnection, name: str) -> bool:
+    """Whether the cluster has it."""
+    return bool(link.execute("SELECT 1 FROM pg_database WHERE datname::text = %s", [name]).fetchone())
+
+
+def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], user: str) -> list[str]:
+    """The arguments WISH, SQL and FINGERPRINT of `table` in the backup script.
+
+    Args:
+        link: of the superuser, to the database that gets the tables.
+        asked: schemas and tables; None stands for the whole schema.
+        user: an object in a schema that this role cannot use is not reused.
+    """
+    definitions = query("restore/definitions")
+    found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _FINGERPRINTS_AT_MOST})
+    prints, step = [row[0] for row in found], _FINGERPRINTS_AN_ARGUMENT
+    wish = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
+    first, *rest = (
+        query(f"restore/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest")
+    )
+    script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
+    return [json.dumps(wish), script, *(" ".join(prints[at : at + step]) for at in range(0, len(prints), step))]
+
+
+def names(link: BoundedConnection, schemas: Collection[str]) -> Names:
+    """All schemas, and what is in these."""
+    found = link.execute(query("restore/names"), {"schemas": list(schemas)})
+    return Names(
+        {name for (name,) in link.execute("SELECT nspname FROM pg_namespace")},
+        {(kind, schema, name, tuple(map(Argument._make, types))) for kind, schema, name, types in found},
+        {word for (word,) in link.execute("SELECT word FROM pg_get_keywords() WHERE catcode <> 'U'")},
+    )

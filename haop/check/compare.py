@@ -1,0 +1,440 @@
+"""Reads the tables of one database on all nodes at the same WAL position, to compare them.
+
+Nodes cannot share a snapshot. So a SHARE lock on the primary blocks writers of the table until every standby has
+replayed their last changes and every node has opened a snapshot. Then the lock is released, and the reading starts.
+Small tables are locked and read in groups. If a group fails, it is split in halves.
+
+The owner of a table could make its reader run the owner's functions. So the reader is not a superuser, and reads only
+tables that it has checked under a lock; with COPY, if planning a query would call such functions.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from hashlib import blake2b
+from typing import Self
+
+import psycopg
+from psycopg import sql
+from psycopg.pq import TransactionStatus
+from psycopg.rows import class_row
+
+from haop.check.results import Answer, Contents, NotRead, Reading, TableName, Unreadable
+from haop.errors import ConnectionFailed, DeadlineExceeded
+from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
+from haop.postgres import replication
+from haop.postgres.connection import BoundedConnection, Login, open_connection
+from haop.postgres.errors import ANSWER_SECONDS, reason
+from haop.postgres.queries import query
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.waiting import wait_until
+
+# All sessions of a server share one lock table; and the more tables are locked together, the longer writers wait.
+_MAX_GROUP = 100
+_GROUP_BYTES = 64 * 2**20
+
+# Enough for a table of hundreds of gigabytes; a server that stops responding also blocks the check this long.
+READ_SECONDS = 3600.0
+# Writers wait while the lock is requested (locking.sql) and held: together less than a second.
+_REPLAY_SECONDS = 0.5
+# A standby that is late for this many tables in a row is not waited for any more.
+_MAX_LATE = 5
+# Pauses before each pass over the tables that could not be read yet.
+_PAUSES = (0.0, 0.1, 0.3, 0.6, 1.0)
+# If another session waits longer than this for the table, the check stops reading it: migrations go first.
+_MAX_BLOCKING_SECONDS = 1.0
+
+GONE = {"42P01", "3F000"}  # undefined_table, invalid_schema_name
+_DAMAGED = {"XX001", "XX002", "58P01", "58030"}  # data_corrupted, index_corrupted, undefined_file, io_error
+_REASONS = {
+    "55P03": "lock timeout: another session is using the table",
+    "40001": "the query was cancelled because it blocked replay",
+    "42704": "this minor version has CVE-2024-7348 (a view can replace the table that is read): update PostgreSQL",
+    "57014": "the query was cancelled because another session was waiting for the table",
+}
+
+
+class Changed(Exception):
+    """The definition of a table has changed since it was listed."""
+
+
+def listed(connection: BoundedConnection, only: Sequence[TableName] | None = None) -> tuple[TableName, ...]:
+    """The tables that contain rows themselves; `only` limits the list. Raises the driver's errors."""
+    named = None if only is None else [table.quoted for table in only]
+    with connection.cursor(row_factory=class_row(TableName)) as cursor:
+        return tuple(cursor.execute(query("tables"), {"only": named}))
+
+
+def exists(connection: BoundedConnection, table: TableName) -> bool:
+    """Whether the table exists, under any name. Raises the driver's errors."""
+    return connection.execute("SELECT FROM pg_class WHERE oid = %s", [table.oid]).rowcount > 0
+
+
+def together(wanted: Sequence[TableName]) -> Iterator[Sequence[TableName]]:
+    """Groups of tables that are locked and read together: many small ones, or a single one."""
+    group: list[TableName] = []
+    size = 0
+    for table in wanted:
+        alone = table.materialized or table.calls_users
+        if group and (alone or len(group) == _MAX_GROUP or size + table.bytes >= _GROUP_BYTES):
+            yield group
+            group, size = [], 0
+        group.append(table)
+        size += _GROUP_BYTES if alone else table.bytes
+    if group:
+        yield group
+
+
+def keeping(group: Sequence[TableName]) -> sql.Composed:
+    """Begin a transaction that blocks schema changes: refresh, new indexes, renamed schemas.
+
+    Several tables are locked with NOWAIT, so that none stays locked while another is awaited. LOCK TABLE does not work
+    on a materialized view; a COMMENT locks it, and is rolled back.
+    """
+    schemas = sql.SQL(", ").join(sql.Literal(schema) for schema in sorted({table.schema for table in group}))
+    begin = sql.SQL("BEGIN; SELECT FROM pg_namespace WHERE nspname IN ({}) FOR SHARE; ").format(schemas)
+    if group[0].materialized:
+        return begin + sql.SQL("COMMENT ON MATERIALIZED VIEW {} IS NULL").format(_identifier(group[0]))
+    return begin + sql.SQL("LOCK TABLE {} IN SHARE UPDATE EXCLUSIVE MODE{}").format(_named(group), _wait(group))
+
+
+def require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) -> None:
+    """Raise `Changed` unless all tables still exist with the same name and kind."""
+    kinds = (
+        {(table.oid, table.quoted, table.materialized, table.calls_users) for table in each} for each in (before, now)
+    )
+    if next(kinds) != next(kinds):
+        raise Changed
+
+
+def locking(group: Sequence[TableName]) -> sql.Composed:
+    """Block writers, too, after the savepoint `written`."""
+    if group[0].materialized:
+        return sql.SQL("SAVEPOINT written").format()
+    return sql.SQL("SAVEPOINT written; LOCK TABLE {} IN SHARE MODE{}").format(_named(group), _wait(group))
+
+
+def opening(group: Sequence[TableName]) -> sql.Composed:
+    """Begin a transaction with a snapshot, and lock the tables against TRUNCATE and rewrites."""
+    begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {}"
+    if group[0].materialized:
+        return sql.SQL(begin).format(sql.SQL("SELECT FROM ONLY {} LIMIT 0").format(_identifier(group[0])))
+    return sql.SQL(begin).format(sql.SQL("LOCK TABLE {} IN ACCESS SHARE MODE; SELECT").format(_named(group)))
+
+
+def read(connection: BoundedConnection, group: Sequence[TableName], *, contents: bool) -> tuple[Contents, ...]:
+    """The number of rows and a checksum, independent of their order, for each table. Raises the driver's errors."""
+    if group[0].calls_users:
+        return (_copied(connection, group[0], contents=contents),)
+    return tuple(Contents(*row) for _, *row in sorted(connection.execute(reading(group, contents=contents)).fetchall()))
+
+
+def reading(group: Sequence[TableName], *, contents: bool) -> sql.Composed:
+    """The query for each table's index in the group, number of rows and checksum."""
+    checksum = 'coalesce(sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)::numeric), 0)::text'
+    return sql.SQL(" UNION ALL ").join(
+        sql.SQL("SELECT {}, count(*), {} FROM ONLY {} AS t").format(
+            sql.Literal(number), sql.SQL(checksum if contents else "NULL"), _identifier(table)
+        )
+        for number, table in enumerate(group)
+    )
+
+
+def _copied(connection: BoundedConnection, table: TableName, *, contents: bool) -> Contents:
+    """Like `read`, but with COPY, which is not planned and calls no user's function. Skips generated columns."""
+    rows = checksum = 0
+    with connection.cursor().copy(sql.SQL("COPY {} TO STDOUT").format(_identifier(table))) as copy:
+        for block in copy:
+            lines = bytes(block).split(b"\n")[:-1]  # a line break in a value is escaped
+            rows += len(lines)
+            if contents:
+                checksum += sum(int.from_bytes(blake2b(line, digest_size=8).digest()) for line in lines)
+    return Contents(rows, str(checksum) if contents else None)
+
+
+def _wait(group: Sequence[TableName]) -> sql.SQL:
+    return sql.SQL(" NOWAIT" if len(group) > 1 else "")
+
+
+def _named(group: Sequence[TableName]) -> sql.Composed:
+    return sql.SQL(", ").join(sql.SQL("ONLY {}").format(_identifier(table)) for table in group)
+
+
+def _identifier(table: TableName) -> sql.Identifier:
+    return sql.Identifier(table.schema, table.name)
+
+
+class _ReplayLate(Exception):
+    """A standby did not replay a position while the lock was held."""
+
+    def __init__(self, node: str, lsn: Lsn) -> None:
+        super().__init__(f"{node} did not replay {lsn} while the table was locked")
+        self.node, self.lsn = node, lsn
+
+
+class TableComparison:
+    """Reads the tables of one database on all nodes, over one connection a node, and one more for locks.
+
+    Args:
+        endpoints: of the nodes that answer, including the primary.
+        primary: the name of the primary.
+        reader: the role that reads, and the database.
+        admin: a superuser, who locks the tables.
+        contents: whether to compute checksums of the contents; else only rows are counted.
+        patience: seconds to wait, without a lock, for a standby that is behind.
+        clock: the source of time.
+    """
+
+    def __init__(
+        self,
+        endpoints: Mapping[str, Endpoint],
+        primary: str,
+        reader: Login,
+        admin: Login,
+        *,
+        contents: bool,
+        patience: float,
+        clock: Clock = SYSTEM_CLOCK,
+    ) -> None:
+        self._endpoints, self._primary, self._reader, self._admin = endpoints, primary, reader, admin
+        self._contents, self._patience, self._clock = contents, patience, clock
+        self._links: dict[str, BoundedConnection] = {}
+        self._locker: BoundedConnection | None = None
+        self._lost: dict[str, str] = {}  # nodes that stopped answering or replaying, and why
+        self._late = 0  # attempts in a row with a late standby
+        self._pool = ThreadPoolExecutor(max_workers=len(endpoints), thread_name_prefix="compare")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        links = [*self._links.values(), *filter(None, (self._locker,))]
+        if kind:  # after an interrupt, do not wait for running queries
+            for link in links:
+                link.interrupt()
+        self._pool.shutdown(cancel_futures=True)
+        for link in links:
+            link.close()
+
+    def tables(self) -> tuple[TableName, ...]:
+        """The tables of the primary.
+
+        Raises:
+            ConnectionFailed: the primary refuses the connection to this database.
+        """
+        try:
+            return listed(self._link(self._primary))
+        except psycopg.Error as error:
+            raise ConnectionFailed(describe(error)) from error
+
+    def readings(self, wanted: Sequence[TableName], tell: Callable[[str], None]) -> tuple[Reading, ...]:
+        """The contents of each table on every node. Tables that could not be read are tried again after the others."""
+        done = self._unread([table for table in wanted if table.unlogged], "unlogged")
+        closed = [table for table in wanted if table.materialized and table.calls_users]
+        done |= self._unread(closed, "its index calls user-defined functions, which haop does not run")
+        pending = [table for table in wanted if table not in done]
+        for pause in _PAUSES:
+            if not pending:
+                break
+            self._clock.sleep(pause)
+            position = 0
+            for group in together(pending):
+                tell(f"{position + 1} of {len(pending)}: {group[0].quoted}")
+                position += len(group)
+                for table in group:
+                    done.pop(table, None)
+                done |= self._read(group)
+            pending = [table for table in pending if table in done and self._can_retry(done[table])]
+        return tuple(done[table] for table in wanted if table in done)
+
+    def _can_retry(self, reading: Reading) -> bool:
+        lacking = {node for node, answer in reading.answers.items() if isinstance(answer, NotRead)}
+        return bool(lacking - self._lost.keys()) and self._primary not in self._lost
+
+    def _read(self, group: Sequence[TableName]) -> dict[TableName, Reading]:
+        """Try once to read a group; tables that have been dropped meanwhile are left out."""
+        for node in self._endpoints.keys() - self._lost.keys():
+            with suppress(psycopg.Error):  # the node is then in _lost; connect before anything is locked
+                self._link(node)
+                self._end(node)
+        if self._primary in self._lost:
+            return self._unread(group, self._lost[self._primary])
+        try:
+            with self._locked(group):
+                lsn, answers = self._read_locked(group)
+        except _ReplayLate as behind:
+            self._await_without_lock(behind)
+            return self._unread(group, str(behind))
+        except (psycopg.Error, Changed) as error:
+            return self._in_halves(group) if len(group) > 1 else self._refused(group, error)
+        if len(group) > 1 and not all(isinstance(answer, Contents) for each in answers.values() for answer in each):
+            return self._in_halves(group)
+        return {
+            table: self._reading(table, lsn, {node: each[index] for node, each in answers.items()})
+            for index, table in enumerate(group)
+        }
+
+    def _refused(self, group: Sequence[TableName], error: psycopg.Error | Changed) -> dict[TableName, Reading]:
+        if isinstance(error, psycopg.Error):
+            if error.sqlstate not in GONE:
+                return self._unread(group, answer(error, primary=True).reason)
+            if not exists(self._link(self._primary), group[0]):
+                return {}
+        return self._unread(group, "it was changed during the check")
+
+    def _in_halves(self, group: Sequence[TableName]) -> dict[TableName, Reading]:
+        half = len(group) // 2
+        return self._read(group[:half]) | self._read(group[half:])
+
+    def _reading(self, table: TableName, lsn: Lsn, answers: dict[str, Answer]) -> Reading:
+        return Reading(database=self._reader.database, table=table, lsn=lsn, answers=self._lost_answers() | answers)
+
+    @contextmanager
+    def _locked(self, group: Sequence[TableName]) -> Iterator[None]:
+        """Block writes and schema changes of these tables, and verify that their definitions are unchanged."""
+        if self._locker is None or self._locker.closed:
+            self._locker = self._opened(self._primary, self._admin, "locking")
+        try:
+            self._locker.execute(keeping(group))
+            require_unchanged(group, listed(self._locker, group))
+            self._locker.execute(locking(group))
+            yield
+            self._locker.execute("ROLLBACK")
+        except BaseException:
+            with suppress(psycopg.Error):
+                self._locker.execute("ROLLBACK")
+            raise
+
+    def _read_locked(self, group: Sequence[TableName]) -> tuple[Lsn, dict[str, tuple[Answer, ...]]]:
+        """A WAL position, and what every node has of the tables at that position, or why it could not be read.
+
+        Writers continue as soon as every node has opened a snapshot.
+        """
+        assert self._locker
+        lsn = replication.write_token(self._link(self._primary), "haop check")
+        self._await_replay(lsn)
+        self._late = 0
+        opening = {node: self._pool.submit(self._open, node, group) for node in (self._primary, *self._standbys())}
+        wait(opening.values())
+        opened = {node: future.result() for node, future in opening.items()}
+        # Fails if the server has already released the lock: the snapshots could then differ.
+        self._locker.execute("ROLLBACK TO written; SET LOCAL idle_in_transaction_session_timeout = '60s'")
+        answers: dict[str, tuple[Answer, ...]] = {
+            node: (answer,) * len(group) for node, answer in opened.items() if answer is not None
+        }
+        readable = [node for node in opened if node not in answers]
+        reading = {node: self._pool.submit(self._contents_of, node, group) for node in readable}
+        while wait(reading.values(), timeout=_MAX_BLOCKING_SECONDS).not_done:
+            if self._blocks_others():
+                for node in readable:
+                    self._links[node].interrupt()
+        return lsn, answers | {node: future.result() for node, future in reading.items()}
+
+    def _blocks_others(self) -> bool:
+        """Whether another session waits for one of our locks on the primary; True if that is unknown."""
+        assert self._locker
+        own = [self._locker.info.backend_pid, self._links[self._primary].info.backend_pid]
+        waiting = "SELECT FROM pg_locks WHERE clock_timestamp() - waitstart > %s AND pg_blocking_pids(pid) && %s::int[]"
+        try:
+            return self._locker.execute(waiting, [timedelta(seconds=_MAX_BLOCKING_SECONDS), own]).rowcount > 0
+        except psycopg.Error:
+            return True
+
+    def _await_replay(self, lsn: Lsn) -> None:
+        end = self._clock.monotonic() + _REPLAY_SECONDS
+        for node in self._standbys():
+            if (left := end - self._clock.monotonic()) < 0 or not self._replays(node, lsn, left):
+                raise _ReplayLate(node, lsn)
+
+    def _await_without_lock(self, behind: _ReplayLate) -> None:
+        self._late += 1
+        if behind.node not in self._lost and not self._replays(behind.node, behind.lsn, self._patience):
+            self._lost[behind.node] = f"it did not replay {behind.lsn} within {self._patience:g} s"
+        elif self._late >= _MAX_LATE:
+            self._lost[behind.node] = f"its replay stays more than {_REPLAY_SECONDS:g} s behind"
+            self._late = 0
+
+    def _replays(self, node: str, lsn: Lsn, seconds: float) -> bool:
+        """Whether a standby replays a position in time; True also if the connection fails, which puts it in _lost."""
+        try:
+            link = self._link(node)
+            wait_until(
+                lambda: replication.replayed(link, lsn),
+                deadline=seconds,
+                pause=0.001,
+                waiting_for=f"{node} to replay {lsn}",
+                clock=self._clock,
+            )
+        except DeadlineExceeded:
+            return False
+        except psycopg.Error as error:
+            self._lost[node] = reason(error)
+        return True
+
+    def _open(self, node: str, group: Sequence[TableName]) -> Answer | None:
+        """Open a snapshot, and lock the tables against TRUNCATE and rewrites until they are read."""
+        try:
+            self._link(node).execute(opening(group))
+        except psycopg.Error as error:
+            if error.sqlstate in GONE and node == self._primary:
+                raise
+            return answer(error, primary=node == self._primary)
+        return None
+
+    def _contents_of(self, node: str, group: Sequence[TableName]) -> tuple[Answer, ...]:
+        link = self._links[node]  # a new connection would have no snapshot
+        link.answer_seconds = READ_SECONDS
+        try:
+            return read(link, group, contents=self._contents)
+        except psycopg.Error as error:
+            return (answer(error, primary=node == self._primary),) * len(group)
+        finally:
+            link.answer_seconds = ANSWER_SECONDS
+            self._end(node)
+
+    def _end(self, node: str) -> None:
+        """End the node's transaction, if one is open."""
+        link = self._links[node]
+        if not link.closed and link.info.transaction_status is not TransactionStatus.IDLE:
+            with suppress(psycopg.Error):
+                link.execute("ROLLBACK")
+
+    def _link(self, node: str) -> BoundedConnection:
+        """The node's connection; opened again if it was closed."""
+        link = self._links.get(node)
+        if link is None or link.closed:
+            try:
+                link = self._links[node] = self._opened(node, self._reader, "pinned")
+            except psycopg.Error as error:
+                self._lost[node] = f"{self._reader.user} cannot connect (haop up creates it): {describe(error)}"
+                raise
+        return link
+
+    def _opened(self, node: str, login: Login, settings: str) -> BoundedConnection:
+        link = open_connection(self._endpoints[node], login, name="haop check")
+        link.execute(query(settings))
+        return link
+
+    def _standbys(self) -> list[str]:
+        return [node for node in self._endpoints if node != self._primary and node not in self._lost]
+
+    def _lost_answers(self) -> dict[str, Answer]:
+        return {node: NotRead(why) for node, why in self._lost.items()}
+
+    def _unread(self, group: Sequence[TableName], why: str) -> dict[TableName, Reading]:
+        answers = {**{node: NotRead(why) for node in self._endpoints}, **self._lost_answers()}
+        return {table: Reading(database=self._reader.database, table=table, answers=answers) for table in group}
+
+
+def answer(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
+    """A table that is missing only on a standby means damage; on the primary it was dropped."""
+    if error.sqlstate in _DAMAGED or (error.sqlstate in GONE and not primary):
+        return Unreadable(describe(error))
+    return NotRead(describe(error))
+
+
+def describe(error: psycopg.Error) -> str:
+    """The reason in one line."""
+    return _REASONS.get(error.sqlstate or "") or reason(error)

@@ -1,0 +1,240 @@
+"""`haop check`: tests replication on every node, and names what it could not test."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import chain
+
+from haop.check import application, queries
+from haop.check.compare import TableComparison
+from haop.check.results import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
+from haop.cluster import Cluster, access
+from haop.errors import ConnectionFailed, NoPrimary
+from haop.model.diagnosis import judge_rules
+from haop.model.status import Reachable, Unreachable, no_primary_error
+from haop.operations import status as status_operation
+from haop.operations.status import Assessment
+from haop.postgres import roles
+from haop.postgres.connection import connected
+from haop.project.audit import record
+from haop.system.progress import Progress
+
+# A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).
+PATIENCE_SECONDS = 15.0
+_FINDINGS_AS_CHECKS = {"archiving", "path-outside", "tablespace", *access.CODES}
+_LOOPBACK = {"127.0.0.1", "::1", "localhost"}
+
+
+def check(
+    cluster: Cluster, progress: Progress, *, contents: bool, url: str | None = None, patience: float = PATIENCE_SECONDS
+) -> Checked:
+    """Run all checks. Writes one token for each table to the WAL, and creates haop's reading role if it is missing.
+
+    Args:
+        cluster: its primary must answer; other nodes that do not answer are "not compared".
+        progress: reports each step.
+        contents: compare checksums of the contents, not only row counts.
+        url: the health endpoint of an application, to compare with the cluster.
+        patience: seconds to wait for a standby to replay.
+
+    Raises:
+        NoPrimary: no node accepts writes, or two do, or the primary stopped answering.
+    """
+    assessment = status_operation.observe(cluster)
+    status = assessment.status
+    if breached := next(iter(status.fence_broken), None):
+        raise NoPrimary(
+            f"{breached.name} is fenced, but a server is running on its data: {breached.service.intruder}",
+            hint=f"stop it and make {breached.name} a standby: haop rejoin {breached.name}",
+        )
+    if not status.primary:
+        names = " and ".join(node.name for node in status.primaries)
+        raise no_primary_error(
+            status, f"{names} both accept writes" if names else "no node accepts writes", "haop status"
+        )
+    result = _Checking(cluster, assessment, status.primary, progress, contents=contents, patience=patience).run()
+    if url is None:
+        return result
+    with progress.step(f"check the application at {url}"):
+        answer = application.check(url, cluster.engine.observe())  # observe again: the tables may have taken hours
+    return replace(result, checks=(*result.checks, answer))
+
+
+class _Checking:
+    """One run, against the nodes as they were observed."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        assessment: Assessment,
+        primary: Reachable,
+        progress: Progress,
+        *,
+        contents: bool,
+        patience: float,
+    ) -> None:
+        self.cluster, self.assessment, self.primary, self.progress = cluster, assessment, primary, progress
+        self.status = status = assessment.status
+        self.contents, self.patience = contents, patience
+        self.admin = cluster.accounts.admin
+        self.standbys = {node.name: node.endpoint for node in status.standbys}
+        self.down = [node for node in status.nodes if isinstance(node, Unreachable)]
+
+    def run(self) -> Checked:
+        step = self.progress.step
+        try:
+            databases = queries.databases(self.primary.endpoint, self.admin)
+            self.add_reader()  # before the token, so that every standby that replays it has the role
+            with step("every standby replays a token written on the primary"):
+                checks = [*self.replay()]
+            with step("check that standbys refuse writes; check the replication role, TLS and pg_hba.conf"):
+                checks += chain(self.read_only(), [self.replication_role()], self.tls(), self.hba(), self.findings())
+        except ConnectionFailed as error:
+            message = f"the primary {self.primary.name} stopped answering: {error.message}"
+            raise NoPrimary(message, hint="haop status") from error
+        readings: list[Reading] = []
+        for name, allows_connections in databases:
+            with step(f"compare the tables of {name} on all nodes, each at one WAL position") as tell:
+                checks += self.tables(name, readings, tell) if allows_connections else self.closed(name)
+        return Checked(
+            at=self.status.at,
+            primary=self.primary.name,
+            checks=tuple(checks),
+            readings=tuple(readings),
+            findings=self.assessment.findings,
+        )
+
+    def add_reader(self) -> None:
+        """The first release had no role for reading tables, and its clusters are checked before any `haop up`."""
+        with connected(self.primary.endpoint, self.admin, answer_seconds=self.patience) as link:
+            if link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", [roles.READER]).fetchone():
+                return
+            link.execute("SET synchronous_commit = local")
+            roles.ensure_reader(link, self.cluster.secrets.reader_password)
+        record(self.cluster.project, "change roles", f"created {roles.READER}")
+
+    def replay(self) -> Iterator[Check]:
+        results = queries.replay_seconds(self.primary.endpoint, self.standbys, self.admin, deadline=self.patience)
+        for name, result in results.items():
+            if isinstance(result, float):
+                evidence = f"replayed a token written on {self.primary.name}"
+                yield Check(check="replay", node=name, outcome=Outcome.OK, evidence=evidence, seconds=result)
+            else:
+                hint = f"haop status, then haop logs --node {name}"
+                yield Check(check="replay", node=name, outcome=Outcome.DIFFERENT, evidence=result, hint=hint)
+        yield from self.unanswered("replay")
+
+    def read_only(self) -> Iterator[Check]:
+        def refuses(node: Reachable) -> Check:
+            code, message = queries.refusal(node.endpoint, self.admin)
+            outcome = Outcome.OK if code == queries.READ_ONLY else Outcome.DIFFERENT
+            return Check(check="read-only", node=node.name, outcome=outcome, evidence=f"{code}: {message}")
+
+        yield from (self.run_check("read-only", node, refuses) for node in self.status.standbys)
+        yield from self.unanswered("read-only")
+
+    def replication_role(self) -> Check:
+        role = self.cluster.secrets.replication_user
+        adopted = bool(self.cluster.project.spec.adopted)
+        excess = judge_role(role, queries.role_facts(self.primary.endpoint, self.admin, role, adopted=adopted))
+        return Check(
+            check="replication-role",
+            node=self.primary.name,
+            outcome=Outcome.DIFFERENT if excess else Outcome.OK,
+            evidence=f"{role}: {'; '.join(excess)}" if excess else f"{role} can replicate, and nothing else",
+            hint=f"revoke it from {role} or PUBLIC: REVOKE CONNECT ON DATABASE ... FROM PUBLIC" if excess else None,
+        )
+
+    def tls(self) -> Iterator[Check]:
+        has_tls = self.cluster.runtime.tls
+        versions = dict(queries.encryption(self.primary.endpoint, self.admin).streams)
+
+        def encrypts(node: Reachable) -> Check:
+            encryption = queries.encryption(node.endpoint, self.admin)
+            outcome, evidence = Outcome.OK, "ssl is on"
+            if not has_tls:
+                addresses = encryption.listens_on
+                is_local = {address.strip() for address in addresses.split(",")} <= _LOOPBACK
+                outcome = Outcome.SKIPPED if is_local else Outcome.DIFFERENT
+                evidence = "no TLS in this build, " + ("loopback only" if is_local else f"listens on {addresses}")
+            elif not encryption.on:
+                outcome, evidence = Outcome.DIFFERENT, "ssl is off"
+            elif node.name in self.standbys and not versions.get(node.name):
+                is_connected = node.name in versions
+                outcome = Outcome.DIFFERENT if is_connected else Outcome.NOT_COMPARED
+                evidence = f"ssl is on, but replication {'does not use it' if is_connected else 'is not connected'}"
+            elif node.name in self.standbys:
+                evidence = f"ssl is on, replication uses {versions[node.name]}"
+            return Check(check="tls", node=node.name, outcome=outcome, evidence=evidence)
+
+        yield from (self.run_check("tls", node, encrypts) for node in self.status.reachable)
+        yield from self.unanswered("tls")
+
+    def hba(self) -> Iterator[Check]:
+        def has_strict_rules(node: Reachable) -> Check:
+            rules = queries.rules(node.endpoint, self.admin)
+            weak = judge_rules(rules)
+            return Check(
+                check="pg_hba",
+                node=node.name,
+                outcome=Outcome.DIFFERENT if weak else Outcome.OK,
+                evidence="; ".join(weak) or f"{len(rules)} lines, each scram-sha-256 or reject",
+                hint="remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
+                if weak
+                else None,
+            )
+
+        yield from (self.run_check("pg_hba", node, has_strict_rules) for node in self.status.reachable)
+        yield from self.unanswered("pg_hba")
+
+    def findings(self) -> Iterator[Check]:
+        """The findings of `haop status` that no other check covers."""
+        for finding in self.assessment.findings:
+            if finding.code in _FINDINGS_AS_CHECKS:
+                yield Check(
+                    check=finding.code,
+                    node=finding.node or self.primary.name,
+                    outcome=Outcome.DIFFERENT,
+                    evidence=finding.message,
+                    hint=finding.hint,
+                )
+
+    def tables(self, database: str, readings: list[Reading], tell: Callable[[str], None]) -> Iterator[Check]:
+        if not self.standbys:
+            yield from self.uncompared(database, "no standby answers")
+            return
+        reader, admin = (replace(login, database=database) for login in (self.cluster.accounts.reader, self.admin))
+        endpoints = {self.primary.name: self.primary.endpoint, **self.standbys}
+        try:
+            with TableComparison(
+                endpoints, self.primary.name, reader, admin, contents=self.contents, patience=self.patience
+            ) as comparing:
+                compared = comparing.readings(comparing.tables(), tell)
+        except ConnectionFailed as error:
+            yield from self.uncompared(database, error.message)
+            return
+        unread = {node.name: NotRead(node.reason) for node in self.down}
+        compared = tuple(replace(reading, answers={**reading.answers, **unread}) for reading in compared)
+        readings += compared
+        yield from judge_tables(self.table_check, self.primary.name, [*self.standbys, *unread], database, compared)
+
+    def closed(self, database: str) -> Iterator[Check]:
+        yield from self.uncompared(database, "the database allows no connections")
+
+    @property
+    def table_check(self) -> str:
+        return "contents" if self.contents else "rows"
+
+    def uncompared(self, database: str, why: str) -> Iterator[Check]:
+        for name in (*self.standbys, *(node.name for node in self.down)):
+            yield Check(check=self.table_check, node=name, outcome=Outcome.NOT_COMPARED, evidence=f"{database}: {why}")
+
+    def run_check(self, name: str, node: Reachable, check: Callable[[Reachable], Check]) -> Check:
+        try:
+            return check(node)
+        except ConnectionFailed as error:
+            return Check(check=name, node=node.name, outcome=Outcome.NOT_COMPARED, evidence=error.message)
+
+    def unanswered(self, name: str) -> Iterator[Check]:
+        for node in self.down:
+            evidence = f"no answer: {node.reason}"
+            yield Check(check=name, node=node.name, outcome=Outcome.NOT_COMPARED, evidence=evidence)

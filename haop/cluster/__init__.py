@@ -1,0 +1,174 @@
+"""A project with its runtime and its replication engine."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias
+
+from haop.engines.base import Engine
+from haop.engines.streaming.engine import StreamingEngine
+from haop.errors import BadConfiguration, Refused
+from haop.model.config.parameters import max_connections
+from haop.model.config.sidecar import Surroundings
+from haop.model.config.spec import node_image
+from haop.model.config.table import nearest
+from haop.model.server import Role
+from haop.model.service import Endpoint, Service
+from haop.postgres.accounts import Accounts
+from haop.project import CONFIG, ENV, Project, Secrets
+from haop.runtimes.base import RunsImages, Runtime, Unattended
+
+Maker: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """A project with its runtime and its replication engine."""
+
+    project: Project
+    secrets: Secrets
+    accounts: Accounts
+    runtime: Runtime
+    engine: Engine
+
+    @classmethod
+    def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> "Cluster":
+        """The cluster of a project. With `exposed`, other users may be able to read `.env`; `secrets` replace it.
+
+        Raises:
+            BadConfiguration: `.env` is missing or invalid.
+        """
+        secrets = secrets or project.secrets(exposed=exposed)
+        users = [secrets.replication_user, secrets.rewind_user, secrets.monitor_user, *{project.spec.owner, "postgres"}]
+        if duplicates := sorted({user for user in users if users.count(user) > 1}):
+            raise BadConfiguration(
+                f"two roles are named '{duplicates[0]}': owner in {CONFIG}, the *_USER keys in {ENV} and 'postgres' "
+                "must all differ",
+                hint="rename one of them",
+            )
+        if project.spec.owner == "postgres" and secrets.database_password != secrets.postgres_password:
+            raise BadConfiguration(
+                f"{project.root / ENV}: DATABASE_PASSWORD differs from POSTGRES_PASSWORD, but the owner in {CONFIG} is "
+                "postgres",
+                hint="give both the same value",
+            )
+        if project.spec.engine not in ENGINES:
+            known = " or ".join(ENGINES)
+            raise BadConfiguration(
+                f"{project.root / CONFIG}: cluster.engine: expected {known}, not '{project.spec.engine}'",
+                hint=f"the comments in {CONFIG} explain each key",
+            )
+        runtime = _runtime(project, secrets)
+        accounts = Accounts(project, secrets)
+        return cls(
+            project, secrets, accounts, runtime, ENGINES[project.spec.engine](project, secrets, runtime, accounts)
+        )
+
+    def services(self) -> Mapping[str, Service]:
+        """The nodes, then the sidecars."""
+        nodes = self.engine.services()
+        spec = self.project.spec
+        if not spec.sidecars:
+            return nodes
+        authority = self.project.tls / "ca.crt"
+        own_network = isinstance(self.runtime, Unattended) and not spec.places
+        surroundings = Surroundings(
+            cluster=spec.name,
+            nodes=tuple(node.name for node in spec.nodes),
+            database=spec.database,
+            owner=spec.owner,
+            places=tuple(
+                Endpoint(node.name, 5432) if own_network else self.runtime.endpoint(node.name) for node in spec.nodes
+            ),
+            apart=own_network,
+            image=node_image(spec),
+            max_connections=max_connections(spec.parameters),
+            beside=spec.sidecars,
+            secrets=self.secrets.values,
+            authority=authority.read_text(encoding="utf-8") if authority.exists() else "",
+            require_tls=spec.require_tls,
+            certify=partial(_certificate, self.project.tls),
+        )
+        return {
+            **nodes,
+            **{name: replace(each.service(surroundings), name=name) for name, each in spec.sidecars.items()},
+        }
+
+    def settings(self) -> str:
+        """The rendered `postgresql.conf`."""
+        return self._common()["postgresql.conf"]
+
+    def stack(self) -> dict[str, str]:
+        """The rendered files of `stack/`, for the current `haop.toml`."""
+        own = self.runtime.render(self.services) if isinstance(self.runtime, Unattended) else {}
+        common = dict(self._common())
+        if self.engine.promotes_itself:
+            del common["node.sh"]  # the engine starts its servers
+        return {**common, **own}
+
+    def _common(self) -> Mapping[str, str]:
+        from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
+
+        return rendering.stack(self.project.spec, self.places(), self.runtime.networks)
+
+    def places(self) -> Mapping[str, Endpoint]:
+        """The address of each node for the other nodes; also of a cluster that they are filled from."""
+        return self.engine.places()
+
+    def may_be_primary(self, name: str) -> bool:
+        """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
+        if self.engine.promotes_itself:  # only a majority knows who would be next
+            return (primary := self.engine.observe().primary) is not None and primary.name == name
+        return self.engine.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
+
+    @property
+    def guarded(self) -> bool:
+        """Whether a guard is to watch it: haop.toml enables the guard, and the engine does not promote by itself."""
+        return self.project.spec.guard.enabled and self.engine.keeper is not None
+
+    def check_image(self) -> None:
+        """Refuse an image of another major version than `haop.toml` names, before a node is stopped or cloned."""
+        if isinstance(self.runtime, RunsImages):
+            self.runtime.check_image()
+
+    def require_node(self, name: str) -> str:
+        """Return the name, if there is a node with that name.
+
+        Raises:
+            Refused: there is none.
+        """
+        names = [node.name for node in self.project.spec.nodes]
+        if name not in names:
+            raise Refused(f"there is no node '{name}'{nearest(name, names)}", hint=f"nodes: {', '.join(names)}")
+        return name
+
+
+def _runtime(project: Project, secrets: Secrets) -> Runtime:
+    """The runtime that `haop.toml` names. Imports only its libraries, to start faster."""
+    if project.spec.runtime == "compose":
+        from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
+
+        return ComposeRuntime(project, secrets.cluster_id)
+    if project.spec.runtime == "hosts":
+        from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
+
+        return HostsRuntime(project, secrets.cluster_id)
+    from haop.runtimes.local.runtime import LocalRuntime  # noqa: PLC0415 - see above
+
+    return LocalRuntime(project.spec, project.state, project.stack)
+
+
+def _certificate(folder: Path, name: str) -> tuple[str, str]:
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
+
+    return certificates.issue(folder, name)
+
+
+def _patroni(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Engine:
+    from haop.engines.patroni.engine import PatroniEngine  # noqa: PLC0415 - takes a tenth of a second, with Docker
+
+    return PatroniEngine(project, secrets, runtime, accounts)
+
+
+ENGINES: dict[str, Maker] = {"streaming": StreamingEngine, "patroni": _patroni}

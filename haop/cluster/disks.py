@@ -1,0 +1,105 @@
+"""The disk of each node's data directory, and findings about a full one."""
+
+import os
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from datetime import datetime
+from itertools import compress
+from typing import TYPE_CHECKING
+
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.diagnosis import Gap, PlaceSeen
+from haop.model.finding import Finding, Severity
+from haop.model.status import ClusterStatus
+from haop.postgres import examine
+from haop.postgres.errors import DISK_FULL
+from haop.runtimes.local.runtime import LocalRuntime
+from haop.system.clock import SYSTEM_CLOCK
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_MESSAGE = "No space left on device"
+
+
+def place(cluster: Cluster, node: str) -> PlaceSeen | Gap:
+    """What is known of it; in a container, only while that runs."""
+    if isinstance(cluster.runtime, LocalRuntime):
+        return _folder(cluster, node, cluster.runtime)
+    from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
+
+    try:
+        return examination.place(containers_beside(cluster, node), node)
+    except HaopError as problem:
+        return Gap(f"{node}: {problem.message}")
+
+
+def containers_beside(cluster: Cluster, service: str) -> "Containers":
+    """The containers on the host of that service."""
+    from haop.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
+
+    if isinstance(cluster.runtime, HostsRuntime):
+        return cluster.runtime.containers(service)
+    return Containers(cluster.project.spec.name, cluster.secrets.cluster_id)
+
+
+def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:
+    data = cluster.project.state / "local" / node / "data"
+    try:
+        with runtime.run_as.files():
+            status, disk = data.stat(), os.statvfs(data)
+        owned = status.st_uid == runtime.run_as.uid
+    except FileNotFoundError:
+        return Gap(f"{node} has no data yet")
+    except (HaopError, OSError) as problem:
+        return Gap(f"{node}: {problem}")
+    block = disk.f_frsize
+    return PlaceSeen(
+        filesystem=str(status.st_dev),
+        free_bytes=disk.f_bavail * block,
+        size_bytes=disk.f_blocks * block,
+        mode=status.st_mode & 0o777,
+        owned=owned,
+    )
+
+
+def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """Servers that answer, but cannot write. That of a primary names no node, so that a switchover stays possible."""
+    nodes = [*status.reachable]
+    with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
+        full = [*pool.map(lambda node: examine.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
+    for node in compress(nodes, full):
+        is_primary = node in status.primaries
+        yield Finding(
+            code="disk-full",
+            severity=Severity.ERROR,
+            node=None if is_primary else node.name,
+            message=f"the disk of {node.name} is full: {'writes fail' if is_primary else 'its replication will stop'}",
+            hint="make room on it, but delete nothing in pg_wal; to see what retains WAL: haop doctor",
+        )
+
+
+@contextmanager
+def reported(cluster: Cluster) -> Iterator[None]:
+    """If the logs of the nodes show that a full disk caused an error, the error says so."""
+    since = SYSTEM_CLOCK.now()
+    try:
+        yield
+    except HaopError as error:
+        is_named = _MESSAGE in error.message
+        if not is_named and not _was_full(cluster, since):
+            raise
+        error.hint = "make room on the disk, then run haop up again: it continues where it stopped"
+        error.message = error.message if is_named else f"{_MESSAGE}: {error.message}"
+        raise
+
+
+def _was_full(cluster: Cluster, since: datetime) -> bool:
+    names = [node.name for node in cluster.project.spec.nodes]
+    lines = cluster.runtime.logs(names, follow=False, since=since)
+    # Errors of client sessions do not count, except a panic. Programs other than the server log no SQLSTATE.
+    lines = (line for line in lines if line.client is None or line.level == "panic")
+    return any(line.code == DISK_FULL or _MESSAGE in line.message for line in lines)

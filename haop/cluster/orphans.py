@@ -1,0 +1,118 @@
+"""Orphans: nodes and services of the cluster that were removed from `haop.toml`, but still exist."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from haop import features
+from haop.cluster import Cluster
+from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config.spec import slot_of
+from haop.model.finding import Finding, Severity
+from haop.model.server import Role
+from haop.model.service import State
+from haop.monitoring.config import Monitoring
+from haop.postgres import replication
+from haop.postgres.connection import connected
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+
+def find(cluster: Cluster) -> Sequence[str]:
+    """The names of the orphans.
+
+    Raises:
+        Refused: one of them has the primary's data. Without it, the other nodes would be promoted beside it, or have no
+            primary.
+    """
+    orphans = cluster.runtime.orphans()
+    nodes = [name for name in orphans if name not in features.sidecar_names()]
+    if cluster.engine.promotes_itself:  # one that is stopped has no leader's key for long
+        nodes = [name for name in nodes if cluster.runtime.state(name).state is not State.STOPPED]
+    if primary := next((name for name in nodes if _is_primary(cluster, name)), None):
+        raise Refused(f"{primary} is the primary, but is not in haop.toml", hint=_hint(primary))
+    if nodes and not any(_is_primary(cluster, node.name) for node in cluster.project.spec.nodes):
+        raise Refused(
+            f"no node in haop.toml is the primary; {' or '.join(nodes)}, which is not in haop.toml, may be",
+            hint=_hint(nodes[0]),
+        )
+    return orphans
+
+
+def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
+    """What removing these orphans would delete, a line for each."""
+    return tuple(f"remove {name}, which is not in haop.toml: {_deleted(cluster, name)}" for name in names)
+
+
+def _deleted(cluster: Cluster, name: str) -> str:
+    if (service := name.partition("@")[0]) in features.sidecar_names():
+        return (
+            "deletes its container and its data"
+            if service in features.sidecars_with_data()
+            else "deletes its container"
+        )
+    loss = "; it was primary: writes that only it has are lost" if _was_primary(cluster, name) else ""
+    return f"deletes the node, its data and its slot{loss}"
+
+
+def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
+    """Stop them and delete their data, and the slots of nodes, which would retain WAL."""
+    for name in names:
+        with progress.step(f"remove {name}"):
+            cluster.runtime.stop(name)
+            if name not in features.sidecar_names():
+                _drop_slots(cluster, name)
+            cluster.runtime.remove(name)
+
+
+def _drop_slots(cluster: Cluster, name: str) -> None:
+    observed = cluster.engine.observe()
+    if not observed.primary:
+        raise NoPrimary(f"{name} was stopped, but not removed: there is no primary", hint="see what to do: haop status")
+    for node in observed.reachable:
+        with connected(node.endpoint, cluster.accounts.admin) as link:
+            wait_until(
+                partial(replication.drop_slot, link, slot_of(name)),
+                deadline=30,
+                pause=0.02,
+                waiting_for=f"{node.name} to release the slot of {name}",
+                hint="haop up --prune",
+            )
+
+
+def silence(cluster: Cluster, names: Sequence[str]) -> None:
+    """Stop a Prometheus that gets no metrics any more: it would raise an alarm."""
+    if Monitoring.name in names:
+        cluster.runtime.stop(Monitoring.name)
+
+
+def findings(names: Sequence[str]) -> tuple[Finding, ...]:
+    """A finding for each orphan."""
+    return tuple(
+        Finding(
+            code="not-in-haop-toml",
+            severity=Severity.INFO,
+            node=name,
+            message=f"{name} is not in haop.toml, but still exists",
+            hint="remove it, with its data: haop up --prune; or add it to haop.toml again",
+        )
+        for name in names
+    )
+
+
+def _was_primary(cluster: Cluster, name: str) -> bool:
+    try:
+        return cluster.engine.role_on_disk(name) is Role.PRIMARY
+    except HaopError:  # see `_is_primary`
+        return False
+
+
+def _is_primary(cluster: Cluster, name: str) -> bool:
+    """Whether it is primary, or would start as one; not a fenced former primary."""
+    try:
+        return cluster.may_be_primary(name)
+    except HaopError:  # a volume without a container: stack/ no longer has the service that could read it
+        return False
+
+
+def _hint(name: str) -> str:
+    return f"add {name} to haop.toml again; haop up; haop switchover; then remove it from haop.toml"

@@ -1,0 +1,105 @@
+"""`haop dsn`: where an application connects to, by each route."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from haop.cluster import Cluster
+from haop.connect.formats import CONNECT_SECONDS, Target, libpq
+from haop.endpoint import addresses
+from haop.errors import Refused
+from haop.model.config.endpoint import EVERY_ADDRESS
+from haop.model.service import Endpoint
+from haop.pooler.config import PORT, READS, Pooler, poolers
+
+__all__ = ["ROUTES", "elsewhere", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
+
+# Where stack/compose.yaml mounts the certificate of the cluster's authority for the application.
+_MOUNTED = "/run/secrets/ca.crt"
+
+
+def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+    """The addresses for the application: published ports on the host, or service names inside the stack.
+
+    Raises:
+        Refused: this runtime has no network of its own.
+    """
+    spec, runtime = cluster.project.spec, cluster.runtime
+    if network and spec.runtime != "compose":
+        raise Refused(f"the {spec.runtime} runtime has no network of its own", hint="use --from host")
+    authority = cluster.project.tls / "ca.crt"
+    ca = _MOUNTED if network else str(authority)
+    return Target(
+        hosts=tuple(Endpoint(node.name, 5432) if network else runtime.endpoint(node.name) for node in spec.nodes),
+        database=spec.database,
+        user=spec.owner,
+        password=cluster.secrets.database_password if show_password else None,
+        read=read,
+        ca=ca if authority.exists() or runtime.tls else None,
+    )
+
+
+def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+    """The address of the endpoint, which leads to the primary; for reads, another address leads to a standby.
+
+    Raises:
+        Refused: the cluster has none there.
+    """
+    direct = target(cluster, read=read, network=network, show_password=show_password)
+    return replace(
+        direct,
+        hosts=(addresses.address(cluster.project.spec, read=read, network=network),),
+        route="endpoint",
+        connect_seconds=addresses.WAIT_SECONDS + CONNECT_SECONDS,
+    )
+
+
+def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+    """The address of PgBouncer, which leads to the primary; for reads, another name leads to a standby.
+
+    Raises:
+        Refused: the cluster has none, or the application's role is the superuser.
+    """
+    spec, direct = cluster.project.spec, target(cluster, read=False, network=network, show_password=show_password)
+    if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
+        raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
+    if spec.owner == cluster.accounts.admin.user:
+        raise Refused(f"{spec.owner} cannot use the pooler: it is a superuser", hint="use --route endpoint")
+    place = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
+    return replace(
+        direct,
+        hosts=(place,),
+        database=f"{spec.database}{READS if read else ''}",
+        route="pooler",
+        connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
+    )
+
+
+def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
+    """The same for another machine, which is to have the authority's certificate at that path; and the certificate.
+
+    Raises:
+        Refused: the path is not absolute, or there is no certificate.
+    """
+    spec, authority = cluster.project.spec, cluster.project.tls / "ca.crt"
+    if not path.startswith("/") or path.endswith("/"):
+        raise Refused(f"--script: expected the absolute path of a file, not {path!r}", hint="--script /etc/shop/ca.crt")
+    if not authority.exists():
+        raise Refused("this cluster has no certificate", hint="haop up; if its servers have no TLS, omit --script")
+    hosts = to.hosts
+    if to.route == "endpoint" and spec.places and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
+        hosts = (Endpoint(spec.places.hosts[0].address, hosts[0].port),)
+    return replace(to, hosts=hosts, ca=path), authority.read_text(encoding="utf-8")
+
+
+def offered(cluster: Cluster) -> Iterator[Target]:
+    """What `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
+    spec = cluster.project.spec
+    if spec.endpoint and (addresses.is_published(spec) or spec.runtime == "compose"):
+        yield through_endpoint(cluster, read=False, network=not addresses.is_published(spec), show_password=False)
+    try:
+        yield through_pooler(cluster, read=False, network=False, show_password=False)
+    except Refused:
+        yield target(cluster, read=False, network=False, show_password=False)
+
+
+ROUTES = {"direct": target, "endpoint": through_endpoint, "pooler": through_pooler}

@@ -1,0 +1,123 @@
+"""`haop psql`: psql on a node, as the owner of the application's database or as the superuser."""
+
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from enum import StrEnum
+
+from haop.check import queries
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.model import authentication, session
+from haop.model.status import no_primary_error
+from haop.runtimes.base import Enterable, Equipped
+from haop.system.programs import hand_over
+
+_CONNECT_SECONDS = "5"
+
+
+class Which(StrEnum):
+    """A node by its role."""
+
+    PRIMARY = "primary"
+    STANDBY = "standby"
+
+
+def choose(cluster: Cluster, which: Which) -> str:
+    """The primary, or the first standby that streams.
+
+    Raises:
+        NoPrimary: there is no primary, or two.
+        Refused: no standby is streaming.
+    """
+    status = cluster.engine.observe()
+    if which is Which.STANDBY:
+        for node in status.standbys:
+            if status.streams(node.name):
+                return node.name
+        raise Refused("no standby is streaming", hint="haop status; or connect to any node: haop psql NODE")
+    if not status.primary:
+        found = " and ".join(node.name for node in status.primaries) or "none"
+        raise no_primary_error(
+            status, f"expected one primary, found {found}", "haop status; or connect to any node: haop psql NODE"
+        )
+    return status.primary.name
+
+
+def require_safe_public(cluster: Cluster, node: str) -> None:
+    """Refuse to put `public` into the superuser's search_path if an ordinary role has overloads there.
+
+    Although pg_catalog is searched first, a function whose argument types fit better wins, and would run with the
+    superuser's rights. Looks into every database: psql can connect to any of them.
+
+    Raises:
+        Refused: names the functions and operators.
+        ConnectionFailed: the server did not answer.
+    """
+    endpoint, admin = cluster.runtime.endpoint(node), cluster.accounts.admin
+    for name, allows_connections in queries.databases(endpoint, admin):
+        if allows_connections and (found := queries.overloads(endpoint, replace(admin, database=name))):
+            raise Refused(
+                f"psql_superuser is not safe in database {name}: these objects of ordinary roles could be called "
+                f"instead of PostgreSQL's own, with the superuser's rights: {', '.join(found)}",
+                hint="remove psql_superuser from haop.toml; then, with haop psql --superuser, drop or rename them, or "
+                "read them and ALTER ... OWNER TO postgres",
+            )
+
+
+def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bool) -> int:
+    """Run psql on a node, on haop's terminal. Returns psql's exit code.
+
+    Uses the psql of this machine if there is one, else the one in the node's container.
+
+    Raises:
+        Refused: there is no psql.
+        CommandFailed: it could not be started.
+    """
+    runtime = cluster.runtime
+    if program := runtime.psql() if isinstance(runtime, Equipped) else shutil.which("psql"):
+        with _passfile(cluster, superuser=superuser) as path:
+            environment = {**os.environ, **_connection(cluster, node, superuser=superuser), "PGPASSFILE": path}
+            return hand_over((str(program), *arguments), environment=environment)
+    if isinstance(runtime, Enterable):
+        terminal = sys.stdin.isatty() and sys.stdout.isatty()
+        argv = runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal)
+        return hand_over(argv, environment=os.environ)
+    raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
+
+
+def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, str]:
+    """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
+    endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
+    public = cluster.project.spec.compatibility.psql_superuser
+    user = session.SUPERUSER if superuser else cluster.project.spec.owner
+    return {
+        "PGHOST": endpoint.host,
+        "PGPORT": str(endpoint.port),
+        "PGUSER": user,
+        "PGDATABASE": cluster.project.spec.database,
+        "PGAPPNAME": "haop psql",
+        "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
+        "PGOPTIONS": session.options(session.interactive(superuser=superuser, public=public)),
+        **(authentication.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **authentication.variables(None)}),
+    }
+
+
+@contextmanager
+def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
+    """A file with the owner's password, and the superuser's if needed; mode 0600, in memory if possible."""
+    places = (os.environ.get("XDG_RUNTIME_DIR"), "/dev/shm")  # noqa: S108 - the file's name is random, its mode 0600
+    folder = next((place for place in places if place and os.access(place, os.W_OK | os.X_OK)), None)
+    spec, secrets = cluster.project.spec, cluster.secrets
+    accounts = {spec.owner: secrets.database_password}
+    accounts |= {session.SUPERUSER: secrets.postgres_password} if superuser else {}
+    with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
+        for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):
+            for user, password in accounts.items():
+                file.write(f"{authentication.line(endpoint, user, password)}\n")
+        file.flush()
+        yield file.name

@@ -1,0 +1,266 @@
+"""What the guard does. Each act is recorded with its evidence and times, and can be repeated after a guard died."""
+
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any
+
+from haop.cluster import Cluster
+from haop.engines.base import QUIET_SECONDS, Keeper
+from haop.errors import HaopError, NoPrimary, Refused
+from haop.guard import process
+from haop.guard.decide import FailOver
+from haop.guard.observations import Look, WalPosition
+from haop.guard.problems import Problems, described, expected
+from haop.model.server import Role
+from haop.model.service import State
+from haop.model.text import elapsed
+from haop.project import guard_hold, intent
+from haop.runtimes.base import KeepsData
+from haop.system.clock import SYSTEM_CLOCK
+
+_LOG = logging.getLogger(__name__)
+_FAILOVER = f"guard {FailOver.what}"  # in the audit trail, and in the record of an open operation
+# After a change the synchronous standbys are checked each second for so long, then seldom.
+_UNSETTLED_SECONDS, _SELDOM_SECONDS = 30.0, 60.0
+_OFTEN_SECONDS = 0.5  # while commits may be blocked
+# A failed act is repeated within a minute, so its problem is shown until then.
+_FAILED_SECONDS = 90.0
+_UNRECORDED = 100
+_UNWATCHED = timedelta(minutes=1)
+# Lost WAL cannot be repaired: it is shown for a day, and stays in the audit trail.
+_REMEMBERED_SECONDS = 86400.0
+
+
+class Acts:
+    """The acts of one guard."""
+
+    def __init__(self, cluster: Cluster, problems: Problems) -> None:
+        self._cluster = cluster
+        self._problems = problems
+        self._unrecorded: deque[Callable[[], object]] = deque(maxlen=_UNRECORDED)  # events, while the disk is full
+        assert cluster.engine.keeper, "no guard for an engine that promotes by itself"
+        self._keeper: Keeper = cluster.engine.keeper
+        self._sync_check = ("", -_SELDOM_SECONDS, 0.0)  # the primary's sync state, the last check, the last change
+
+    def prepare(self) -> None:
+        """Reserve disk space for the records of a failover: the disk may be full then."""
+        project = self._cluster.project
+        for reserve in (partial(intent.reserve, project), self._keeper.reserve, partial(guard_hold.prepare, project)):
+            self._attempt("disk space for records", reserve)
+
+    def report_late_start(self) -> None:
+        """Record, for whom `[notify]` tells, that no guard has watched for a while: after a reboot, say."""
+        project, now = self._cluster.project, SYSTEM_CLOCK.now()
+        with suppress(KeyError, TypeError, ValueError):  # this is the first one
+            last = datetime.fromisoformat(process.last_status(project)["at"])
+            if project.spec.notify and now - last > _UNWATCHED:
+                detail = f"no guard has watched for {elapsed(last, now)}"
+                self._record("guard late start", "done", None, detail, time.monotonic())
+
+    def look(self, name: str, *, silent: bool, primary: WalPosition | None) -> Look:
+        """What the runtime reports about a node; if the node runs and does not answer, also what its files say.
+
+        Args:
+            name: of the node.
+            silent: whether its server does not answer.
+            primary: the WAL position of the primary, if that answers.
+        """
+        at, service = time.monotonic(), self._cluster.runtime.state(name)
+        written = (primary.node, primary.timeline, primary.lsn) if primary else None
+        files = self._keeper.examine(name, silent=silent and service.state is State.RUNNING, primary=written)
+        return Look(
+            name,
+            at,
+            service.state,
+            service.fenced,
+            files.role is Role.PRIMARY,
+            files.rejoining,
+            service.remark if service.state is State.STOPPED else None,
+            service.intruder,
+            files.follows,
+            files.lacks,
+        )
+
+    def fail_over(self, decision: FailOver, silent: frozenset[str], known: Callable[[], str]) -> str:
+        """Fence, salvage, promote. Returns the new primary.
+
+        Args:
+            decision: what to do, and why.
+            silent: nodes that are known not to answer.
+            known: why the primary has failed, as far as the runtime has told it by then.
+
+        Raises:
+            HaopError: no standby was promoted.
+        """
+        project, begun = self._cluster.project, time.monotonic()
+        mine = intent.read(project) is None
+        if mine:  # for whoever completes this if the guard is killed; the fence markers tell most of it
+            self._attempt(
+                "record of the failover", partial(intent.begin, project, _FAILOVER, decision.old or "unknown")
+            )
+        phases: list[dict[str, Any]] = [{"at": begun, "event": "failure detected", "node": decision.old}]
+
+        def note(event: str, node: str) -> None:
+            phases.append({"at": time.monotonic(), "event": event, "node": node})
+
+        def steps() -> str:
+            return ", ".join(f"{each['event']} {each['node']} +{each['at'] - begun:.3f} s" for each in phases[1:])
+
+        _LOG.info("%s: %s; failing over", decision.old or "cluster", decision.why)
+        try:
+            done = self._keeper.fail_over(note, silent=silent, certain=decision.candidate_verified)
+        except Exception as error:
+            detail = "; ".join(filter(None, (decision.why, steps(), described(error))))
+            self._record(_FAILOVER, "failed", decision.old, detail, begun, phases=phases)
+            if mine and len(phases) == 1 and isinstance(error, NoPrimary | Refused):  # nothing was changed
+                intent.clear(project)
+            raise
+        salvaged = "".join(f"; {each}" for each in done.told)
+        detail = f"{decision.old or 'cluster'}: {known()}; {steps()}{salvaged}"
+        self._record(_FAILOVER, "done", done.node, detail, begun, phases=phases)
+        # The failover is complete: if the record cannot be cleared now, it is cleared later.
+        if mine:
+            self._attempt("record of the failover", partial(intent.clear, project))
+        return done.node
+
+    def end_intruder(self, name: str, why: str) -> None:
+        """End what serves the data of a fenced node."""
+        begun = time.monotonic()
+        runtime = self._cluster.runtime
+        if isinstance(runtime, KeepsData) and (ended := runtime.data.enforce(name)):
+            self._record("guard kill intruder", "done", name, f"{why}; killed {ended}", begun)
+
+    def bring_back(self, name: str, why: str) -> None:
+        """Start to bring a node back."""
+        begun = time.monotonic()
+        if action := self._keeper.bring_back(name):
+            self._record("guard repair", "done", name, f"{why}; {action}", begun)
+
+    def restart(self, name: str, why: str) -> None:
+        """Start a service beside the nodes again."""
+        begun = time.monotonic()
+        self._cluster.runtime.start(self._cluster.services()[name])
+        self._record("guard restart", "done", name, why, begun)
+
+    def finish_rejoin(self, name: str, seconds: float) -> None:
+        """The node streams again: drop the replication slots from its time as primary."""
+        detail = self._keeper.settle_in(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
+        self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
+
+    def tidy(self, primary: str) -> None:
+        """Clean up after a promotion, including one whose guard was killed."""
+        project, kept = self._cluster.project, self._keeper.tidy(primary)
+        if (record := intent.read(project)) and record.action == _FAILOVER:
+            intent.clear(project)
+        if kept:
+            self._record("guard kept WAL", "done", primary, kept, time.monotonic())
+
+    def reinstate(self, why: str) -> None:
+        """Make the fenced primary the primary again, if there is certainly no other one."""
+        begun = time.monotonic()
+        fenced = self._keeper.reinstate()
+        self._record("guard reinstate", "done", ", ".join(fenced), why, begun)
+
+    def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
+        """Whether to check the synchronous standbys: they changed, one stopped confirming, or the last was long ago."""
+        if not self._cluster.project.spec.synchronous:
+            return False
+        before, checked, changed = self._sync_check
+        if any(QUIET_SECONDS <= seconds < _UNSETTLED_SECONDS for seconds in unconfirmed.values()):
+            return now - checked >= _OFTEN_SECONDS
+        if state != before:
+            changed = now
+        self._sync_check = (state, checked, changed)
+        return now - checked >= (1.0 if now - changed < _UNSETTLED_SECONDS else _SELDOM_SECONDS)
+
+    def update_sync_standbys(self, unconfirmed: Mapping[str, float], silent: frozenset[str], now: float) -> None:
+        """Let the primary wait for those standbys that stream, and for no others; `silent` nodes are not asked."""
+        state, _, changed = self._sync_check
+        self._sync_check = (state, now, changed)
+        for change in self._keeper.reconcile(silent, unconfirmed):
+            self._record("guard sync", "done", None, change, now)
+
+    def system_identifier(self, node: str) -> str:
+        """PostgreSQL's system identifier of a node, from its files; "" if that cannot be read."""
+        return self._keeper.system(node)
+
+    def report_lost_wal(self, node: str, why: str) -> None:
+        """A primary recovered without WAL that it had: that cannot be repaired, but an operator must know."""
+        if self._problems.report(f"WAL of {node}", why, lasts=_REMEMBERED_SECONDS):
+            self._record("guard lost WAL", "failed", node, why, time.monotonic())
+
+    def report_problem(self, what: str, error: Exception, node: str | None = None) -> None:
+        """An act failed: log and record that at intervals, and show it for as long as it lasts."""
+        subject = f"{what} {node}" if node else what
+        if not self._problems.report(subject, described(error), lasts=_FAILED_SECONDS):
+            return
+        hint = f" ({error.hint})" if isinstance(error, HaopError) and error.hint else ""
+        _LOG.warning("%s: %s%s", subject, described(error), hint, exc_info=None if expected(error) else error)
+        if what != FailOver.what:  # a failover is recorded with its times
+            self._record(f"guard {what}", "failed", node, described(error), time.monotonic())
+
+    def clear_problem(self, what: str, node: str | None = None) -> None:
+        """The act succeeded."""
+        self._problems.clear(f"{what} {node}" if node else what)
+
+    def write_status(
+        self, busy: str | None, primary: str | None, runtime_problem: str | None, position: WalPosition | None
+    ) -> None:
+        """Write what `haop guard status` shows, and what the next guard starts with."""
+        while self._unrecorded and self._recorded(self._unrecorded[0]):
+            self._unrecorded.popleft()
+        status = {
+            "primary": primary,
+            "doing": busy or process.WATCHES,
+            "trouble": self._problems.current(),
+            "written": position.document if position else None,
+            "runtime_problem": runtime_problem,
+        }
+        self._attempt("status of the guard", partial(process.write_status, self._cluster.project, status))
+
+    def _attempt(self, subject: str, write: Callable[[], object]) -> None:
+        """Write something that nothing depends on: an error is only reported."""
+        try:
+            write()
+        except (OSError, HaopError) as error:
+            if self._problems.report(subject, described(error)):
+                _LOG.warning("%s: %s", subject, described(error))
+        else:
+            self._problems.clear(subject)
+
+    def _record(
+        self,
+        action: str,
+        outcome: str,
+        node: str | None,
+        detail: str,
+        begun: float,
+        *,
+        phases: Sequence[Mapping[str, Any]] | None = None,
+    ) -> None:
+        """Write to the audit trail; if the disk is full, as soon as there is space."""
+        _LOG.info("%s %s: %s", action, node or "", detail)
+        at, seconds = SYSTEM_CLOCK.now(), time.monotonic() - begun
+
+        def write() -> object:
+            return self._cluster.project.record(
+                action, outcome, at=at, node=node, detail=detail, duration_seconds=seconds, phases=phases
+            )
+
+        if self._unrecorded or not self._recorded(write):
+            self._unrecorded.append(write)
+
+    def _recorded(self, write: Callable[[], object]) -> bool:
+        try:
+            write()
+        except OSError as error:
+            if self._problems.report("audit trail", described(error)):
+                _LOG.warning("audit trail: %s", described(error))
+            return False
+        self._problems.clear("audit trail")
+        return True

@@ -1,0 +1,334 @@
+"""The process of the guard: at most one per project, in the background, in a session of its own."""
+
+import hashlib
+import json
+import os
+import re
+import signal
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, dataclass
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+import haop
+from haop.errors import HaopError, Refused
+from haop.project import CONFIG, ENV, Project, locks
+from haop.system import pids, state_file
+from haop.system.clock import moment
+from haop.system.priority import Priority
+from haop.system.programs import spawn
+from haop.system.waiting import wait_until
+
+# What an idle guard reports. It does so every five seconds; an act may take much longer.
+WATCHES = "watches"
+STALLED_SECONDS = 20.0
+_START_SECONDS, _END_SECONDS = 30.0, 60.0
+_LOG_LIMIT = 2**20
+_ORDINARY = Priority()
+_PACKAGE = Path(haop.__file__).parent
+
+# Not the whole environment: the guard outlives the shell, and has no use for that shell's other secrets.
+_PREFIXES = ("HAOP_", "DOCKER_")
+_REGISTRY_CREDENTIALS = "DOCKER_AUTH_CONFIG"  # the guard pulls no image
+_PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
+_NAMES = frozenset(
+    {
+        "PATH",
+        "LD_LIBRARY_PATH",
+        "PYTHONPATH",
+        "TZ",
+        "TMPDIR",
+        "HOME",
+        "XDG_CONFIG_HOME",
+        "XDG_RUNTIME_DIR",  # Docker's current context and plugins; rootless Docker
+        "SSH_AUTH_SOCK",
+        *_PROXIES,
+        *map(str.lower, _PROXIES),
+    }
+)
+# Each names one file or folder. The guard's working directory is not that of the command.
+_PATHS = frozenset(
+    {
+        "HAOP_PG_BINDIR",
+        "DOCKER_CONFIG",
+        "DOCKER_CERT_PATH",
+        "SSL_CERT_FILE",
+        "REQUESTS_CA_BUNDLE",
+        "CURL_CA_BUNDLE",
+    }
+)
+_INHERITED = _NAMES | _PATHS | {"SSL_CERT_DIR"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GuardProcess:
+    """A running guard."""
+
+    pid: int
+    process: str | None  # distinguishes it from other processes that had the same pid
+    since: str  # ISO 8601, UTC
+    runs_with: str  # a digest of haop, haop.toml, .env and HAOP_PG_BINDIR
+    version: str = ""  # of haop; 0.1.0 does not record it
+    package: str = ""  # the folder of its code
+    modified: int = 0  # the last change of that code before the guard started, in nanoseconds since 1970
+    boot: str = ""  # the boot that `began` is counted from
+    began: float = 0.0
+    priority: Priority = _ORDINARY
+
+
+class GuardLock:
+    """The lock that makes this process the guard. The lock is its file: a guard whose file is removed loses it."""
+
+    def __init__(self, project: Project, record: Mapping[str, Any]) -> None:
+        self._project = project
+        self._record = record
+        self._opened = ExitStack()
+        self._lock: locks.Held | None = None
+
+    def acquire(self) -> bool:
+        """Take the lock; False if another process holds it."""
+        with ExitStack() as opened:
+            lock = locks.locked(self._project.root, _lock(self._project), self._record, keep_file=True)
+            if (acquired := opened.enter_context(lock)) is None:
+                return False
+            self._opened.close()
+            self._opened, self._lock = opened.pop_all(), acquired
+        return True
+
+    def keep(self) -> bool:
+        """Whether this process still holds the lock. If its file was removed, try to take the lock again.
+
+        Raises:
+            OSError: the file cannot be created; no other process can create it either.
+        """
+        return (self._lock is not None and self._lock.is_current()) or self.acquire()
+
+    def release(self) -> None:
+        """Give the lock back."""
+        self._opened.close()
+
+
+@contextmanager
+def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[GuardLock]:
+    """This process is the guard while the context is open.
+
+    Raises:
+        Refused: another guard is running.
+    """
+    now = moment()
+    record = {
+        "since": now.wall.isoformat(timespec="seconds"),
+        "runs_with": _digest(project),
+        "boot": now.boot,
+        "began": now.seconds,
+        "priority": asdict(priority),
+        "version": haop.__version__,
+        "package": str(_PACKAGE),
+        "modified": _modified(),
+    }
+    lock = GuardLock(project, record)
+    if not lock.acquire():
+        other = running_guard(project)
+        process = f"process {other.pid} since {other.since}" if other else "another process"
+        raise Refused(
+            f"a guard is already running for this cluster: {process}",
+            hint="haop guard status; to end it: haop guard stop",
+        )
+    try:
+        yield lock
+    finally:
+        lock.release()
+
+
+def running_guard(project: Project) -> GuardProcess | None:
+    """The running guard; None if there is none."""
+    record = locks.holder(_lock(project))
+    if not record or "since" not in record:
+        return None
+    return GuardProcess(
+        pid=record["pid"],
+        process=record.get("process"),
+        since=str(record["since"]),
+        runs_with=str(record.get("runs_with")),
+        boot=str(record.get("boot")),
+        began=float(record.get("began") or 0.0),
+        priority=Priority.parse(record.get("priority")),
+        version=str(record.get("version") or ""),
+        package=str(record.get("package") or ""),
+        modified=int(record.get("modified") or 0),
+    )
+
+
+def write_status(project: Project, status: Mapping[str, Any]) -> None:
+    """For the guard: write what it is doing, and that it is alive.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    now = moment()
+    document = {
+        "at": now.wall.isoformat(timespec="milliseconds"),
+        "pid": os.getpid(),
+        "boot": now.boot,
+        "beat": now.seconds,
+        **status,
+    }
+    state_file.write(_status_file(project), json.dumps(document), durable=False)
+
+
+def status_of(project: Project, there: GuardProcess) -> Mapping[str, Any]:
+    """The last status of this guard; empty if it has written none yet."""
+    document = last_status(project)
+    return document if document.get("pid") == there.pid else {}
+
+
+def last_status(project: Project) -> Mapping[str, Any]:
+    """The last status of any guard, running or not; empty if there is none."""
+    try:
+        document = json.loads(_status_file(project).read_text(encoding="utf-8"))
+    except (OSError, ValueError):
+        return {}
+    return document if isinstance(document, dict) else {}
+
+
+def stalled(project: Project, there: GuardProcess) -> str | None:
+    """Why a running guard does not work; None if it works."""
+    if pids.is_stopped(there.pid):
+        return f"process {there.pid} is stopped by a signal"
+    status, now = status_of(project, there), moment()
+    boot, beat = (status["boot"], status["beat"]) if "beat" in status else (there.boot, there.began)
+    silent = now.seconds - float(beat)
+    if boot == now.boot and silent > STALLED_SECONDS and status.get("doing", WATCHES) == WATCHES:
+        return f"process {there.pid} has not reported for {silent:.0f} s"
+    return None
+
+
+def runtime_problem(project: Project, there: GuardProcess) -> str | None:
+    """Why a running guard cannot fence or start the nodes; None if it has found no such problem."""
+    problem = status_of(project, there).get("runtime_problem")
+    return str(problem) if problem else None
+
+
+def works(project: Project, there: GuardProcess) -> bool:
+    """Whether a running guard could fail over."""
+    return not (stalled(project, there) or runtime_problem(project, there))
+
+
+def runs_older_code(there: GuardProcess) -> bool:
+    """Whether the guard has a lower version than this process, or the same from files that were replaced since."""
+    if there.version != haop.__version__:
+        return _numbers(there.version) < _numbers(haop.__version__)
+    return there.package == str(_PACKAGE) and there.modified < _modified()
+
+
+def ensure(project: Project) -> GuardProcess | None:
+    """Have a guard running with the current haop.toml and .env; none if haop.toml disables it.
+
+    Raises:
+        HaopError: the guard did not start.
+    """
+    running = running_guard(project)
+    if running and not (project.spec.guard.enabled and is_current(project, running) and works(project, running)):
+        stop(project)
+        running = None
+    if running or not project.spec.guard.enabled:
+        return running
+    path = log(project)
+    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    if path.exists() and path.stat().st_size > _LOG_LIMIT:
+        path.replace(path.with_suffix(".1"))
+    path.touch(mode=0o600)
+    before = path.stat().st_size
+    pid = spawn(argv(project), log=path, environment=inherited(), cwd=Path("/"))
+    identity = pids.identity(pid)
+
+    def started() -> GuardProcess | None:
+        if not pids.lives(pid, identity) and not running_guard(project):
+            output = path.read_bytes()[before:].decode(errors="replace").strip() or "no output"
+            raise HaopError(f"the guard ended at startup: {output}", hint="run it in the foreground: haop guard run")
+        return running_guard(project)
+
+    return wait_until(
+        started, deadline=_START_SECONDS, pause=0.02, waiting_for="the guard to start", hint=f"see {path}"
+    )
+
+
+def is_current(project: Project, there: GuardProcess | None) -> bool:
+    """Whether the guard runs with the current haop.toml and .env; True if there is no guard."""
+    return there is None or there.runs_with == _digest(project)
+
+
+def stop(project: Project) -> GuardProcess | None:
+    """End the guard after its current act; returns the guard that was ended.
+
+    A guard whose lock file was removed is found in the process table, and ended as well.
+
+    Raises:
+        DeadlineExceeded: it is still running.
+    """
+    running = running_guard(project)
+    ending = {running.pid: running.process} if running else {}
+    for pid in pids.running(argv(project)[1:], project.root):
+        ending.setdefault(pid, pids.identity(pid))
+    for pid, process in ending.items():
+        pids.signal_to(pid, process, signal.SIGTERM)
+        pids.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
+        wait_until(
+            partial(pids.is_over, pid, process),
+            deadline=_END_SECONDS,
+            pause=0.02,
+            waiting_for=f"the guard (process {pid}) to end",
+            hint=f"see {log(project)}; last resort: kill -9 {pid}",
+        )
+    return running
+
+
+def argv(project: Project) -> tuple[str, ...]:
+    """The command line of a guard in the background; it imports nothing from its working directory."""
+    return (sys.executable, "-P", "-m", "haop.cli.guard_process", str(project.root))
+
+
+def log(project: Project) -> Path:
+    """The log file of a guard in the background."""
+    return project.state / "guard" / "log"
+
+
+def _status_file(project: Project) -> Path:
+    return project.state / "guard" / "state.json"
+
+
+def _lock(project: Project) -> Path:
+    return project.state / "guard" / "lock"
+
+
+def _digest(project: Project) -> str:
+    programs = inherited().get("HAOP_PG_BINDIR", "")
+    parts = [repr((_code(), programs)).encode(), *((project.root / name).read_bytes() for name in (CONFIG, ENV))]
+    return hashlib.sha256(b"\0".join(parts)).hexdigest()
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)[:3]))
+
+
+def _modified() -> int:
+    return max(modified for _, _, modified in _code())
+
+
+@cache
+def _code() -> tuple[tuple[str, int, int], ...]:
+    """A fingerprint of the installed haop: a guard that outlives an upgrade may miss modules when it needs them."""
+    files = [(path.name, path.stat()) for path in sorted(_PACKAGE.rglob("*.py"))]
+    return tuple((name, found.st_size, found.st_mtime_ns) for name, found in files)
+
+
+def inherited() -> dict[str, str]:
+    """Those that this process has; values may be secret, as the password in the address of a proxy."""
+    return {
+        name: str(Path(value).absolute()) if value and name in _PATHS else value
+        for name, value in sorted(os.environ.items())
+        if (name in _INHERITED or name.startswith(_PREFIXES)) and name != _REGISTRY_CREDENTIALS
+    }

@@ -1,0 +1,283 @@
+"""`haop init`: create a project folder from the templates. Never overwrites files."""
+
+import os
+import re
+import tomllib
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.endpoint.config import endpoints
+from haop.errors import HaopError, Refused
+from haop.features import KINDS
+from haop.model.config.endpoint import PORT, ProxySpec
+from haop.model.config.hosts import HERE, HostSpec, HostsSpec, parse_hosts
+from haop.model.config.sidecar import Sidecar
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, LocalSpec, NodeSpec
+from haop.model.config.table import SpecError
+from haop.operations import render
+from haop.postgres.binaries import INSTALL_WHEEL, installations
+from haop.project import CONFIG, STATE, Project, load, rendering
+from haop.runtimes.hosts import ssh
+from haop.runtimes.local.preflight import check_length
+from haop.runtimes.local.processes import port_holder
+from haop.system.clock import SYSTEM_CLOCK
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InitOptions:
+    """The options of `haop init`; None: haop chooses."""
+
+    name: str | None = None
+    nodes: int = 2
+    postgres: int | None = None
+    runtime: str | None = None
+    engine: str = "streaming"
+    durability: str = "async"
+    database: str = "app"
+    first_port: int | None = None
+    bindir: str | None = None
+    hosts: tuple[str, ...] = ()  # as `parse_hosts` reads them
+
+
+@dataclass(frozen=True, slots=True)
+class Initialised:
+    """The project, and whether this call created it."""
+
+    project: Project
+    made: bool
+    why: str | None = None  # the reason for the runtime, if haop chose it
+
+
+def initialise(folder: Path, wishes: InitOptions) -> Initialised:
+    """Write the files of a new project into `folder`.
+
+    Raises:
+        Refused: the folder cannot be written, or has files that would be overwritten; or an option is not possible.
+    """
+    try:
+        folder = folder.resolve()
+        present = (folder / CONFIG).exists()
+    except OSError as error:
+        raise Refused(f"cannot read {folder}: {error.strerror}", hint="choose another folder") from error
+    if present:
+        return Initialised(load(folder), made=False)
+    _check_database(wishes.database)
+    if wishes.bindir and wishes.runtime == "compose":
+        raise Refused("--pg-bindir works only with --runtime local", hint="omit --pg-bindir, or use --runtime local")
+    if (wishes.engine == "patroni") != (wishes.runtime == "hosts") and wishes.runtime:
+        raise Refused(f"--engine {wishes.engine} does not run on --runtime {wishes.runtime}", hint="omit --runtime")
+    if wishes.hosts and wishes.engine != "patroni":
+        raise Refused("--host needs --engine patroni", hint="over several hosts a majority decides: --engine patroni")
+    fixed = "hosts" if wishes.engine == "patroni" else "local" if wishes.bindir else None
+    wanted = wishes.runtime or fixed
+    chosen = None if wanted else choose_runtime()
+    spec = specification(folder, wishes, wanted or (chosen.runtime if chosen else "local"))
+    project = write_project(folder, rendering.project(spec))
+    project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
+    render.refresh(Cluster.of(project))
+    return Initialised(project, made=True, why=chosen.why if chosen else None)
+
+
+def _check_database(name: str) -> None:
+    """`haop.toml` takes more, for adopted databases; a new one gets a name that needs no quotes, and no superuser."""
+    hint = "choose another name: --database"
+    if not re.fullmatch(r"[a-z_][a-z0-9_]{0,62}", name):
+        rule = "a-z, 0-9 and _, starting with a letter, at most 63"
+        raise Refused(f"database.name: expected a name ({rule}), not {name!r}", hint=hint)
+    if name == "postgres":
+        raise Refused("database.name: 'postgres' is reserved by PostgreSQL", hint=hint)
+
+
+def write_project(folder: Path, files: dict[str, str]) -> Project:
+    """Write the files of a new project, all or none.
+
+    Raises:
+        Refused: their content is invalid, the folder cannot be written, or it already has files with these names.
+    """
+    check(files[CONFIG])
+    check_length(folder / STATE)
+    if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
+        hint = "move it away, or choose another folder; haop does not overwrite it"
+        raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
+    missing = [path for path in (folder, *folder.parents) if not path.exists()]
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        _write_new(folder, files)
+    except OSError as error:
+        for path in missing:
+            with suppress(OSError):
+                path.rmdir()
+        raise Refused(f"cannot write to {folder}: {error.strerror}", hint="choose a folder that is yours") from error
+    return load(folder)
+
+
+def specification(folder: Path, wishes: InitOptions, runtime: str) -> ClusterSpec:
+    """The options, completed with names, free ports and the newest PostgreSQL of this machine.
+
+    Raises:
+        Refused: that PostgreSQL version is not installed, or the hosts cannot vote.
+    """
+    major = _installed(wishes) if runtime == "local" else newest_image(wishes.postgres)
+    try:
+        hosts = places(wishes) if runtime == "hosts" else None
+    except SpecError as error:
+        raise Refused(str(error), hint="see the allowed values with --help") from error
+    nodes = _nodes(wishes, hosts)
+    endpoint = new_endpoint(nodes[0].port) if runtime == "compose" else None
+    return ClusterSpec(
+        name=wishes.name or name_from(folder),
+        postgres=major,
+        nodes=nodes,
+        places=hosts,
+        runtime=runtime,
+        engine=wishes.engine,
+        durability=Durability(wishes.durability),
+        database=wishes.database,
+        owner=wishes.database,
+        require_tls=runtime != "local",  # each of its images has TLS
+        parameters={},
+        local=LocalSpec(bindir=wishes.bindir),
+        sidecars=(endpoints(endpoint) if endpoint else {}) | _sidecars(runtime),
+        endpoint=endpoint,
+    )
+
+
+def places(wishes: InitOptions) -> HostsSpec:
+    """The hosts that were named; none: this machine alone, as a test bench.
+
+    Raises:
+        SpecError: they cannot be read, or cannot vote.
+    """
+    hosts = parse_hosts(map(_without_context, wishes.hosts)) or (HostSpec("here", HERE, "127.0.0.1"),)
+    port = 2379 if wishes.hosts else free_ports(2, 2379)
+    return HostsSpec.of(hosts, etcd_port=port)
+
+
+def _without_context(host: str) -> str:
+    """With the address of a Docker context in place of its name, which only this machine knows."""
+    named = re.search(r"(?<==)context:([^,]*)", host)
+    return host.replace(named[0], ssh.of_context(named[1])) if named else host
+
+
+def _nodes(wishes: InitOptions, places: HostsSpec | None) -> tuple[NodeSpec, ...]:
+    """One after the other on this machine; over several hosts, spread evenly."""
+    if places is None or len(places.hosts) == 1:
+        first = wishes.first_port or free_ports(wishes.nodes, 5432)
+        host = places.hosts[0].name if places else None
+        return tuple(NodeSpec(f"db{i + 1}", first + i, host=host) for i in range(wishes.nodes))
+    names, first = [host.name for host in places.hosts], wishes.first_port or 5432
+    return tuple(
+        NodeSpec(f"db{i + 1}", first + i // len(names), host=names[i % len(names)]) for i in range(wishes.nodes)
+    )
+
+
+def _sidecars(runtime: str) -> dict[str, Sidecar]:
+    sidecars = (kind.of_new_cluster(lambda port: free_ports(1, port)) for kind in KINDS if runtime in kind.runtimes)
+    return {sidecar.name: sidecar for sidecar in sidecars if sidecar}
+
+
+def _installed(wishes: InitOptions) -> int:
+    """The chosen major version, or the newest that is installed."""
+    majors = sorted({installation.major for installation in installations(wishes.bindir)}, reverse=True)
+    if not majors:
+        hint = f"install it (Debian: apt-get install postgresql; {INSTALL_WHEEL}), or use --pg-bindir"
+        raise Refused("PostgreSQL is not installed on this machine", hint=hint)
+    if wishes.postgres and wishes.postgres not in majors:
+        raise Refused(
+            f"PostgreSQL {wishes.postgres} is not installed on this machine; installed: {', '.join(map(str, majors))}",
+            hint=f"use --postgres {majors[0]}, or install it, or use --pg-bindir",
+        )
+    return wishes.postgres or majors[0]
+
+
+def check(config: str) -> None:
+    """Check the new haop.toml before anything is written.
+
+    Raises:
+        Refused: it would not load.
+    """
+    try:
+        ClusterSpec.from_toml(tomllib.loads(config), KINDS)
+    except (SpecError, tomllib.TOMLDecodeError) as error:
+        raise Refused(str(error), hint="see the allowed values with --help") from error
+
+
+def _write_new(folder: Path, files: dict[str, str]) -> None:
+    """Write haop.toml last, so that an interrupted init does not leave a project. On an error, remove the new files."""
+    written: list[Path] = []
+    try:
+        for name in sorted(files, key=lambda name: name == CONFIG):
+            if name == ".gitignore" and (folder / name).exists():
+                continue
+            mode = 0o600 if name == ".env" else 0o644
+            descriptor = os.open(folder / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+            written.append(folder / name)
+            with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+                file.write(files[name])
+    except OSError:
+        for path in written:
+            path.unlink()
+        raise
+
+
+def name_from(folder: Path) -> str:
+    """The cluster's name, from the folder's name; invalid characters become hyphens."""
+    letters = "".join(c if c.isascii() and c.isalnum() else "-" for c in folder.name.lower()).strip("-")
+    return letters[:31] if letters and letters[0].isalpha() else "cluster"
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """A runtime, and the reason for it."""
+
+    runtime: str
+    why: str
+
+
+def choose_runtime() -> Choice:
+    """Compose if Docker and Compose v2 work, else local."""
+    from haop.docker import compose, engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
+
+    try:
+        with closing(engine.connect()) as client:
+            version = client.version()["Version"]
+        compose.check_version()
+    except Refused as problem:
+        return Choice("local", f"{problem.message}; to run on Docker Compose: --runtime compose")
+    return Choice("compose", f"Docker {version} is running; to run without containers: --runtime local")
+
+
+def newest_image(major: int | None) -> int:
+    """This major version; else the newest with a local official image; else the newest that haop supports."""
+    if major:
+        return major
+    from haop.docker import engine  # noqa: PLC0415 - see above
+
+    try:
+        with closing(engine.connect()) as client:
+            tags = {tag for image in client.images() for tag in image["RepoTags"] or []}
+    except HaopError:
+        tags = set()
+    return next((n for n in reversed(POSTGRES_VERSIONS) if f"postgres:{n}" in tags), POSTGRES_VERSIONS[-1])
+
+
+def new_endpoint(first_node: int) -> ProxySpec:
+    """With free ports, as far above that of the first node as its default is above PostgreSQL's."""
+    port = free_ports(2, first_node + PORT - 5432)
+    return ProxySpec(port=port, replica_port=port + 1)
+
+
+def free_ports(count: int, first: int) -> int:
+    """The first of `count` consecutive free ports, from `first` on.
+
+    Raises:
+        Refused: there are none.
+    """
+    while first + count <= 65535:
+        taken = [port for port in range(first, first + count) if port_holder(port)]
+        if not taken:
+            return first
+        first = taken[-1] + 1
+    raise Refused("no free ports", hint="choose a lower port: --first-port")

@@ -1,0 +1,1 @@
+"""PgBouncer in front of the cluster, so that a planned switchover costs no client an error."""

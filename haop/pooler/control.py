@@ -1,0 +1,226 @@
+"""PgBouncer during a change of the primary: its clients wait, and get no error."""
+
+import csv
+import logging
+import re
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+
+from haop.cluster import Cluster, access
+from haop.engines.base import Note, ignored
+from haop.errors import DeadlineExceeded, HaopError
+from haop.model.authentication import POOLER, derived_password
+from haop.model.finding import Finding, Severity
+from haop.model.service import Endpoint, Service, State
+from haop.pooler.config import poolers
+from haop.postgres import roles
+from haop.postgres.connection import Login, connected
+from haop.postgres.queries import query
+from haop.runtimes.base import Repeatable
+from haop.system.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
+_READY_SECONDS = 10.0
+_PREPARES_SINCE = (1, 21)  # templates/pooler.sh.j2 has it, too
+
+_NO_NAME = re.compile(r'\b\d|[^\w .,;*()"=]')
+_HEAD = 60  # characters
+
+
+@dataclass(frozen=True, slots=True)
+class Pooled:
+    """A pooler that runs."""
+
+    cluster: Cluster
+    runtime: Repeatable
+    service: Service
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> "tuple[Pooled, ...]":
+        """Those of a cluster: over several hosts one on each."""
+        runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
+        if not isinstance(runtime, Repeatable):
+            return ()
+        running = [name for name in names if runtime.state(name).state is State.RUNNING]
+        services = cluster.services() if running else {}
+        return tuple(cls(cluster, runtime, services[name]) for name in running)
+
+    def hold(self, *, force: bool = False) -> None:
+        """Wait for the open transactions to end, and let none begin. With `force`, end those that last.
+
+        Raises:
+            HaopError: one does not end; clients go on.
+        """
+        pooler = poolers(self.cluster.project.spec.sidecars)[self.service.name]
+        seconds = pooler.pause_timeout_seconds
+        try:
+            blocked = self.runtime.run_script(self.service, "hold", str(seconds), str(pooler.longest_wait_seconds))
+        except HaopError as error:  # its clients get errors in any case
+            _LOG.warning("the pooler's clients do not wait: %s", error.message)
+            return
+        if not blocked.strip():
+            return
+        primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
+        open_ones = blocking(primary.endpoint, admin, seconds, end=force) if primary else ()
+        if not force:
+            what = "; ".join(open_ones) or "it has ended by now"
+            message = f"the pooler waits for a transaction, which haop switchover --force would end: {what}"
+            raise HaopError(message, hint="try again")
+        self.hold()  # also if none was found: the pooler of another host has waited for the same, and was first
+
+    def resume(self) -> None:
+        """Let transactions begin."""
+        self.runtime.run_script(self.service, "resume")
+
+
+def version(cluster: Cluster) -> str:
+    """That of its package; "" if there is no pooler.
+
+    Raises:
+        HaopError: it does not run.
+    """
+    if not poolers(cluster.project.spec.sidecars):
+        return ""
+    if not (pooled := Pooled.of(cluster)):
+        raise HaopError("the pooler does not run")
+    return pooled[0].runtime.run_script(pooled[0].service, "version").strip()
+
+
+def version_findings(package: str) -> tuple[Finding, ...]:
+    """A warning if that version cannot keep the prepared statements of its clients.
+
+    >>> [len(version_findings(each)) for each in ("1.18.0-1+deb12u1", "1.20.1", "1.21.0", "")]
+    [1, 1, 0, 0]
+    """
+    if not package or tuple(map(int, re.findall(r"\d+", package)[:2])) >= _PREPARES_SINCE:
+        return ()
+    return (
+        Finding(
+            code="pooler-prepared-statements",
+            severity=Severity.WARNING,
+            message=f"prepared statements need PgBouncer 1.21 or newer: they fail with the installed {package}",
+            hint="install a newer one, as from apt.postgresql.org; or turn them off in the driver "
+            "(psycopg: prepare_threshold=None; JDBC: prepareThreshold=0)",
+        ),
+    )
+
+
+def findings(cluster: Cluster) -> tuple[Finding, ...]:
+    """The `version_findings` of the running pooler."""
+    try:
+        return version_findings(version(cluster))
+    except HaopError:  # `haop status` reports a pooler that does not run
+        return ()
+
+
+def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
+    """The rows of PgBouncer's SHOW POOLS but that of its console, each with the name of its `pooler`, if it answers."""
+    rows: list[Mapping[str, str]] = []
+    with suppress(HaopError):  # a finding says so
+        for pooled in Pooled.of(cluster):
+            table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
+            rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
+    return tuple(rows)
+
+
+def prepare(cluster: Cluster) -> None:
+    """Create what it needs on the primary, and wait until it leads there."""
+    if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
+        password = derived_password(cluster.secrets.postgres_password, POOLER)
+        _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
+        with suppress(DeadlineExceeded):  # then `haop status` says why
+            wait_until(
+                lambda: all(found.severity is Severity.INFO for found in access.through_pooler(cluster, primary.name)),
+                deadline=_READY_SECONDS,
+                pause=0.1,
+                waiting_for="the pooler",
+            )
+
+
+@contextmanager
+def waiting_clients(
+    cluster: Cluster, note: Note = ignored, *, force: bool = False, patient: bool = True
+) -> Iterator[Note]:
+    """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then.
+
+    Args:
+        cluster: the cluster.
+        note: gets the events, too.
+        force: whether to end the transactions that last.
+        patient: whether such a transaction prevents the stop; otherwise no client waits.
+    """
+    if not (found := Pooled.of(cluster)):
+        yield note
+        return
+
+    def tell(event: str, node: str) -> None:
+        if event == "stopping":
+            with ThreadPoolExecutor(len(found), thread_name_prefix="pooler") as pool:
+                try:
+                    [*pool.map(lambda pooled: pooled.hold(force=force), found)]
+                except HaopError:
+                    if patient:
+                        raise
+        note(event, node)
+
+    try:
+        yield tell
+    except BaseException:  # whoever is the primary now gets them
+        for pooled in found:
+            with suppress(HaopError):
+                pooled.resume()
+        raise
+
+
+def _prepare_server(primary: Endpoint, admin: Login, database: str, password: str) -> None:
+    """Create the role and its function in a database, and set its password. Safe to call twice.
+
+    Raises:
+        ConnectionFailed: the server does not answer, or refuses it.
+    """
+    with connected(primary, replace(admin, database=database)) as link:
+        link.execute("SET synchronous_commit = local")
+        link.execute(query("pooler"))
+        roles.ensure_passwords(link, {POOLER: password})
+
+
+def is_superuser(primary: Endpoint, admin: Login, role: str) -> bool:
+    """Whether the role is one, so that PgBouncer refuses it.
+
+    Raises:
+        Unanswered: the server does not answer.
+    """
+    with connected(primary, admin) as link:
+        return link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s AND rolsuper", [role]).fetchone() is not None
+
+
+def blocking(primary: Endpoint, admin: Login, seconds: float, *, end: bool = False) -> tuple[str, ...]:
+    """A sentence for each transaction of an ordinary role that has been open for so long, the oldest first.
+
+    With `end`, their sessions are ended.
+    """
+    with connected(primary, admin) as link:
+        rows = link.execute(
+            "SELECT pid, usename, extract(epoch FROM now() - xact_start)::int, state, query FROM pg_stat_activity"
+            " WHERE backend_type = 'client backend' AND now() - xact_start > %s * interval '1 s'"
+            " AND usesysid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper) ORDER BY xact_start",
+            [seconds],
+        ).fetchall()
+        for pid, *_ in rows if end else ():
+            link.execute("SELECT pg_terminate_backend(%s)", [pid])
+    return tuple(
+        f"process {pid} of {user}, {state} for {age} s ({_head(text)})" for pid, user, age, state, text in rows
+    )
+
+
+def _head(statement: str) -> str:
+    """A statement up to its first value or comment, which may be secret: messages go into the audit trail.
+
+    >>> _head("UPDATE t1  SET pin = 1234"), _head("ALTER ROLE a PASSWORD 'b'"), _head("BEGIN")
+    ('UPDATE t1 SET pin = ...', 'ALTER ROLE a PASSWORD ...', 'BEGIN')
+    """
+    line = " ".join(statement.split())
+    head = _NO_NAME.split(line, maxsplit=1)[0][:_HEAD]
+    return head if head == line else f"{head}..."

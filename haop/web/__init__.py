@@ -1,0 +1,1 @@
+"""The application's side: the sidecars `[web]` and `[redis]`, and the demo application."""
