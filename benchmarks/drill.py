@@ -20,10 +20,10 @@ from benchmarks.gaps import conninfo, longest, running
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import HAOP
 from haop.cluster import Cluster
+from haop.drills import queries
 from haop.drills.ledger import Ledger
 from haop.drills.workload import Workload
 from haop.engines.base import SETTLED_SECONDS
-from haop.postgres import drilling
 from tests import support
 
 FAULTS = ("kill", "stop", "pause", "power-cut")
@@ -87,7 +87,7 @@ def load(cluster: Cluster, runs: int) -> None:
     bench("--initialize", "--quiet", "--scale", "10")
     for number in range(2 * runs):
         ledger, beside = Ledger(old_primary=primary), number % 2 == 0
-        cluster.engine.await_replay(drilling.make_ledger(nodes[primary], accounts.admin, spec.database, spec.owner))
+        cluster.engine.await_replay(queries.make_ledger(nodes[primary], accounts.admin, spec.database, spec.owner))
         words = ("--client", "8", "--jobs", "2", "--time", str(PGBENCH_SECONDS), "--no-vacuum")
         if beside:
             with Workload(ledger, nodes, accounts.application).running():

@@ -21,13 +21,14 @@ from pathlib import Path
 from benchmarks.peer_repmgr import repmgr_cluster
 from benchmarks.timing import HAOP, ratio, show
 from haop.cluster import Cluster
+from haop.drills import queries
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
 from haop.errors import Refused
 from haop.model.service import Endpoint
 from haop.operations.init import InitOptions, initialise
-from haop.postgres import drilling, replication
+from haop.postgres import replication
 from haop.postgres.binaries import installation
 from haop.postgres.connection import Login, connected
 from haop.system.waiting import wait_until
@@ -105,7 +106,7 @@ def switch(side: Side) -> None:
     old = wait_until(lambda: primary_of(side), deadline=60, waiting_for=f"a primary that streams ({side.name})")
     [new] = side.nodes.keys() - {old}
     application, ledger = side.application, Ledger(old_primary=old)
-    made = drilling.make_ledger(side.nodes[old], side.admin, application.database, application.user)
+    made = queries.make_ledger(side.nodes[old], side.admin, application.database, application.user)
     with connected(side.nodes[new], side.admin) as link:
         wait_until(lambda: replication.replayed(link, made), deadline=30, waiting_for=f"{new} to replay {made}")
     workload = Workload(ledger, side.nodes, application)
@@ -122,7 +123,7 @@ def switch(side: Side) -> None:
             time.sleep(COOL_DOWN_SECONDS)
     finally:
         sys.setswitchinterval(before)
-    ledger.read_back(*drilling.read_ledger(side.nodes[new], side.admin, application.database))
+    ledger.read_back(*queries.read_ledger(side.nodes[new], side.admin, application.database))
     found = measure(ledger)
     assert found.longest_write_gap_seconds is not None, "writes were acknowledged before and after"
     side.gaps.append(found.longest_write_gap_seconds)

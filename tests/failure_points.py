@@ -23,7 +23,7 @@ from haop.system.waiting import wait_until
 
 START = "start"  # the point at which the command begins
 VERIFIED = "after verify: every standby"  # the last step of every command that starts a cluster
-_STEP = "haop.cli.steps.Steps.step"
+_STEP = "haop.cli.output.console.Steps.step"
 _SECONDS = 240
 
 

@@ -10,7 +10,8 @@ import typer
 from typer.core import TyperGroup
 
 from haop import __version__
-from haop.cli import (
+from haop.cli import terminal
+from haop.cli.commands import (
     adopt,
     backup,
     check,
@@ -18,20 +19,16 @@ from haop.cli import (
     connect,
     demo,
     doctor,
-    drill,
-    export,
     guard,
-    history,
-    metrics,
+    logs,
+    monitoring,
     move,
-    moving,
-    notify,
-    rebuild,
     restore,
+    roles,
     salvage,
     setup,
-    terminal,
 )
+from haop.cli.drill import commands
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:
@@ -105,13 +102,13 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, check, doctor, metrics, move, moving, rebuild, history, connect, restore, demo):
+for group in (setup, adopt, cluster, check, doctor, monitoring, roles, move, roles, logs, connect, restore, demo):
     group.register(app)
 app.add_typer(backup.app, name="backup")
-app.add_typer(drill.app, name="drill")
-app.add_typer(export.app, name="export")
+app.add_typer(commands.app, name="drill")
+app.add_typer(move.app, name="export")
 app.add_typer(guard.app, name="guard")
-app.add_typer(notify.app, name="notify")
+app.add_typer(monitoring.notify_app, name="notify")
 app.add_typer(salvage.app, name="salvage")
 
 

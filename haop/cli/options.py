@@ -17,6 +17,9 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print only JSON on sta
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the plan, change nothing.")]
 
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+
 
 def node_names(ctx: typer.Context, incomplete: str) -> list[str]:
     """Node names for shell completion; none if no project can be read."""
@@ -106,7 +109,7 @@ def become_owner(folder: Path, *more: Path) -> None:
 
     folder = next(parent for parent in (folder, *folder.parents) if os.path.exists(parent))  # noqa: PTH110 - however long
     if owner := privileges.become_owner(folder, *more):
-        from haop.cli.console import ERR
+        from haop.cli.output.console import ERR
 
         ERR.print(f"{folder} belongs to {owner}: running as {owner}, not as root", style="dim", soft_wrap=True)
 
@@ -169,3 +172,63 @@ def confirm_in_person(question: str) -> None:
     if not sys.stdin.isatty():
         raise Refused(question, hint="repeat it in a terminal: this needs a person's answer")
     confirm(question, assume=False)
+
+
+def ask(cluster: "Cluster") -> None:
+    """Before `up`, which repairs the cluster in any case: ask first, if there is a terminal.
+
+    Raises:
+        Refused: the answer was no.
+    """
+    import sys
+
+    from haop.project import intent
+
+    if (record := intent.read(cluster.project)) and sys.stdin.isatty():
+        confirm(f"Interrupted: {record.summary}. Repair it first?", assume=False)
+
+
+def heal_first(cluster: "Cluster", *, assume: bool) -> None:
+    """Before a command that needs a healthy cluster: repair what was interrupted, after asking.
+
+    Raises:
+        Refused: the answer was no, or there is no terminal.
+    """
+    import sys
+
+    from haop.project import intent
+
+    if not (record := intent.read(cluster.project)):
+        return
+    question = f"Interrupted: {record.summary}. Repair it first?"
+    if not assume and not sys.stdin.isatty():
+        raise Refused(
+            f"{question} Cannot ask: standard input is not a terminal.", hint=f"{record.remedy}, or --yes to do both"
+        )
+    confirm(question, assume=assume)
+    run(cluster)
+
+
+def run(cluster: "Cluster") -> str:
+    """Repair the cluster; returns the primary's name."""
+    from haop.cli.output.console import Steps
+    from haop.operations.up import up
+    from haop.project import intent
+    from haop.project.audit import audited
+
+    record = intent.read(cluster.project)
+    with audited(cluster.project, "drill heal", node=record.node if record else None) as outcome:
+        primary = up(cluster, Steps()).status.primary
+        name = primary.name if primary else "no node"
+        outcome.detail = f"{record.summary if record else 'nothing'}; {name} is primary"
+    return name
+
+
+def remind(cluster: "Cluster") -> None:
+    """Print what is still interrupted, with -q too: the operator must not leave a broken cluster unknowingly."""
+    import typer
+
+    from haop.project import intent
+
+    if record := intent.read(cluster.project):
+        typer.secho(f"\ninterrupted: {record.summary}; repair the cluster: {record.remedy}", fg="yellow", err=True)

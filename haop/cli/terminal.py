@@ -32,7 +32,7 @@ _TERMINALS = tuple(stream for stream in (0, 1, 2) if os.isatty(stream))
 def set_verbosity(ctx: "typer.Context", *, quiet: bool, verbose: bool) -> None:
     """For the length of a command: print only results and errors, or log every action as well."""
     if quiet:
-        from haop.cli.console import ERR
+        from haop.cli.output.console import ERR
 
         ERR.quiet = True
         ctx.call_on_close(lambda: setattr(ERR, "quiet", False))

@@ -1,15 +1,24 @@
-"""Drills for other programs: JUnit XML for a CI server, Markdown for the summary of a CI job. Pure."""
+"""Drills for other programs: JUnit XML, Markdown for a CI job's summary, and histories for Elle. Pure."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from operator import itemgetter
 from xml.etree import ElementTree as ET
 
 from haop.drills import summary
+from haop.drills.ledger import Ledger, Outcome
 from haop.drills.report import Report
 from haop.drills.series import Suite
-from haop.drills.verdict import Word
+from haop.drills.transactions import lists_of
+from haop.drills.verdict import Result
 from haop.model.text import one_line, shortened
 
-_KINDS = {Word.MISSED: "failure", Word.INCONCLUSIVE: "error"}
+_KINDS = {Result.MISSED: "failure", Result.INCONCLUSIVE: "error"}
+
+_TYPES: Mapping[Outcome, str] = {
+    Outcome.ACKNOWLEDGED: "ok",
+    Outcome.REFUSED: "fail",
+    Outcome.INDETERMINATE: "info",
+}
 
 
 def junit(runs: Suite) -> str:
@@ -27,8 +36,8 @@ def junit(runs: Suite) -> str:
     words = [report.verdict.word for _, report in reports]
     counts = {
         "tests": len(reports) + len(missing) + len(runs.unavailable),
-        "failures": words.count(Word.MISSED),
-        "errors": words.count(Word.INCONCLUSIVE) + len(missing),
+        "failures": words.count(Result.MISSED),
+        "errors": words.count(Result.INCONCLUSIVE) + len(missing),
         "skipped": len(runs.unavailable),
     }
     root = ET.Element("testsuites")
@@ -71,3 +80,40 @@ def _plain(text: str) -> str:
 
 
 WRITERS: Mapping[str, Callable[[Suite], str]] = {".xml": junit, ".md": markdown}
+
+
+# The transactions of a drill in the form that Elle reads, a checker for the isolation of transactions.
+#
+# One operation a line, in EDN. Its command line, elle-cli, calls this model `list-append`. Format:
+# https://github.com/ligurio/elle-cli
+
+
+def history(ledger: Ledger) -> Iterator[str]:
+    """The lines, in the order of time; at the end one more client reads all lists."""
+    events: list[tuple[float, str, int, str]] = []  # when, what, by which process, its value
+    for process, log in enumerate(ledger.transaction_writers):
+        for each in log:
+            asked = _value(each.id, dict.fromkeys(lists_of(each.id)))
+            events.append((each.begun, "invoke", process, asked))
+            answered = _value(each.id, ledger.read.get(each.id, {})) if each.outcome is Outcome.ACKNOWLEDGED else asked
+            events.append((each.ended, _TYPES[each.outcome], process, answered))
+            if each.outcome is Outcome.INDETERMINATE:  # this process may still be busy: another one goes on
+                process += len(ledger.transaction_writers)  # noqa: PLW2901
+    last = max((process for _, _, process, _ in events), default=0) + 1
+    events.sort(key=itemgetter(0))
+    events.append((ledger.ended_at, "invoke", last, _value(None, dict.fromkeys(ledger.lists))))
+    events.append((ledger.ended_at, "ok", last, _value(None, ledger.lists)))
+    for index, (at, kind, process, value) in enumerate(events):
+        nanoseconds = round((at - ledger.begun_at) * 1e9)
+        yield f"{{:index {index} :time {nanoseconds} :type :{kind} :process {process} :f :txn :value [{value}]}}"
+
+
+def _value(number: int | None, lists: Mapping[int, Sequence[int] | None]) -> str:
+    """Append a number to lists, if there is one, and read them. None: not known yet."""
+    parts = []
+    for name, items in lists.items():
+        if number is not None:
+            parts.append(f"[:append {name} {number}]")
+        read = "nil" if items is None else f"[{' '.join(map(str, items))}]"
+        parts.append(f"[:r {name} {read}]")
+    return " ".join(parts)

@@ -3,17 +3,37 @@
 A client's operations are columns instead of objects: ten million of them need 250 MB.
 """
 
+import gzip
+import json
+import zlib
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
+from io import BytesIO
 from itertools import chain, compress, count
 from operator import and_
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple
 
-if TYPE_CHECKING:
-    from haop.drills.restoration import Restoration
+from haop.errors import HaopError
+from haop.system import state_file
+
+SCHEMA = "haop.drill.ledger/2"
+_PLAIN = (
+    "old_primary",
+    "target",
+    "fails_over",
+    "fault_at",
+    "cut_short",
+    "promoted_at",
+    "redundant_at",
+    "ended_at",
+    "unexpected",
+    "balances",
+    "doubts",
+)
 
 
 class Outcome(StrEnum):
@@ -244,3 +264,133 @@ class Ledger:
         logs, self.lists, self.balances = [*self.writers, self.pinned], lists or {}, balances
         found = {*rows, *chain.from_iterable(self.lists.values())}
         self.unexpected.extend(row for row in sorted(found) if not any(log.read_back(row) for log in logs))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restoration:
+    """A restore during a drill, to a position in the middle of the clients' writes."""
+
+    backup: str
+    expected: int  # rows that were acknowledged before that position
+    missing: int  # of these
+    surplus: int  # rows that were begun after it
+    damage: str = ""  # of the backup, or of the copy's indexes
+    archive_lag_seconds: float = 0.0  # how much of the newest writes a loss of all nodes would have cost
+
+    @property
+    def problems(self) -> Iterator[str]:
+        """Why backups do not keep what they promise."""
+        if self.damage:
+            yield self.damage
+        if self.missing:
+            yield f"the restored copy lacks {self.missing} of {self.expected} writes from before the target"
+        if self.surplus:
+            yield f"the restored copy has {self.surplus} writes from after the target"
+
+
+# Stores the whole history of a drill, so that it can be judged again: JSON lines, compressed with gzip.
+#
+# The first line has everything but the operations. Then follows each client, and after it a line for each operation:
+# begun, ended, outcome, server, error, whether the row was read back, position in the WAL.
+
+
+def store(path: Path, ledger: Ledger) -> None:
+    """Write the history atomically."""
+    packed = BytesIO()
+    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0) as file:
+        for line in _lines(ledger):
+            file.write(json.dumps(line, separators=(",", ":")).encode() + b"\n")
+    state_file.replace(path, packed.getvalue(), mode=0o600)  # it has the texts of failed pages
+
+
+def load(path: Path) -> Ledger:
+    """The stored history.
+
+    Raises:
+        HaopError: there is none, or it is damaged.
+    """
+    try:
+        with gzip.open(path, "rt", encoding="utf-8") as file:
+            return _ledger(map(json.loads, file))
+    except (
+        OSError,
+        EOFError,
+        zlib.error,
+        ValueError,
+        TypeError,
+        AttributeError,
+        LookupError,
+        ArithmeticError,
+        StopIteration,
+        RecursionError,
+    ) as error:
+        reason = getattr(error, "strerror", None) or "it is damaged"
+        raise HaopError(f"cannot read the drill's history {path}: {reason}") from error
+
+
+def _lines(ledger: Ledger) -> Iterator[Any]:
+    yield {
+        "schema": SCHEMA,
+        **{name: getattr(ledger, name) for name in _PLAIN},
+        "witnesses": ledger.witnesses,
+        "moments": [asdict(moment) for moment in ledger.moments],
+        "pages": [asdict(page) for page in ledger.pages],
+        "write_targets": [asdict(target) for target in ledger.write_targets],
+        "lists": ledger.lists,
+        "read": ledger.read,
+    }
+    for role, logs in _roles(ledger).items():
+        for log in logs:
+            yield {"client": log.client, "role": role, "ids": log.ids, "pace": log.pace}
+            for each in log:
+                times = round(each.begun, 6), round(each.ended, 6)
+                yield [*times, each.outcome, each.node, each.error, int(each.survived), each.lsn]
+
+
+def _roles(ledger: Ledger) -> dict[str, list[Log]]:
+    rows = [log for log in ledger.writers if log not in ledger.transaction_writers]
+    return {
+        "writer": rows,
+        "transaction writer": ledger.transaction_writers,
+        "pinned": [ledger.pinned],
+        "reader": ledger.readers,
+        "idle": [ledger.idle],
+        "script": ledger.scripts,
+    }
+
+
+def _ledger(lines: Iterator[Any]) -> Ledger:
+    first = next(lines)
+    if first["schema"] != SCHEMA:
+        raise ValueError(first["schema"])
+    for name in ("fault_at", "ended_at"):
+        float(first[name])
+    ledger = Ledger(
+        witnesses=[Source(each) for each in first["witnesses"]],
+        **{name: first[name] for name in _PLAIN},
+        moments=[Moment(**{**moment, "source": Source(moment["source"])}) for moment in first["moments"]],
+        pages=[Page(**page) for page in first["pages"]],
+        write_targets=[WriteTarget(**target) for target in first["write_targets"]],
+        lists=_lists(first["lists"]),
+        read={int(number): _lists(lists) for number, lists in first["read"].items()},
+    )
+    logs: dict[str, list[Log]] = {role: [] for role in _roles(ledger)}
+    for line in lines:
+        if isinstance(line, dict):
+            log = Log(line["client"], first=line["ids"][0], step=line["ids"][1], pace=line["pace"])
+            logs[line["role"]].append(log)
+            continue
+        begun, ended, outcome, node, error, survived, lsn = line
+        row = log.next_id
+        log.append(begun, ended, Outcome(outcome), node, error, lsn=lsn)
+        if survived:
+            log.read_back(row)
+    ledger.transaction_writers, ledger.readers = logs["transaction writer"], logs["reader"]
+    ledger.writers, ledger.scripts = [*logs["writer"], *ledger.transaction_writers], logs["script"]
+    [ledger.pinned], [ledger.idle] = logs["pinned"], logs["idle"]
+    return ledger
+
+
+def _lists(document: dict[str, list[int]]) -> Lists:
+    """JSON has only texts as keys."""
+    return {int(number): tuple(items) for number, items in document.items()}

@@ -9,12 +9,12 @@ from typing import Self
 from haop.drills import summary
 from haop.drills.catalogue import drills
 from haop.drills.catalogue.base import Drill
-from haop.drills.evidence import Evidence
+from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger, Log
 from haop.drills.report import Report
-from haop.drills.rows import Row, remarkable
 from haop.drills.series import Suite
-from haop.drills.verdict import Word
+from haop.drills.summary import AnomalousRow, remarkable
+from haop.drills.verdict import Result
 from haop.model.text import shortened
 from haop.project import Project, rendering
 
@@ -65,7 +65,7 @@ class View:
     span: float  # of each count in a lane, in seconds
     begun: float  # seconds after the fault
     ended: float
-    rows: tuple[Row, ...]  # the first that are not as they should be
+    rows: tuple[AnomalousRow, ...]  # the first that are not as they should be
 
     @classmethod
     def of(cls, report: Report, ledger: Ledger | None) -> Self:
@@ -116,7 +116,7 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
         headings=summary.HEADINGS,
         rows=[summary.row(series) for series in suite.series],
         runs=len(reports),
-        passed=sum(report.verdict.word is Word.PASSED for report in reports),
+        passed=sum(report.verdict.word is Result.PASSED for report in reports),
         lost=sum(series.lost for series in suite.series),
         begun=min(report.at for report in reports),
         ended=max(report.at for report in reports),
@@ -159,6 +159,6 @@ def _lanes(report: Report, ledger: Ledger, begun: float, ended: float) -> tuple[
     return tuple(lanes), span
 
 
-def _rows(ledger: Ledger, report: Report) -> tuple[Row, ...]:
+def _rows(ledger: Ledger, report: Report) -> tuple[AnomalousRow, ...]:
     found = remarkable(ledger, report.measured)
     return tuple(islice((row for row in found if row.kind != "recovered"), _MOST_ROWS))

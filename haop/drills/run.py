@@ -1,29 +1,30 @@
 """One run of a drill: breaks or changes the cluster under load, and measures what the clients see."""
 
+import random
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster, access
-from haop.drills import evidence, precautions, route
+from haop.drills import feature, history, preflight, queries, workload
 from haop.drills.catalogue.base import Drill
-from haop.drills.expectation import expected
 from haop.drills.ledger import Ledger, Source
-from haop.drills.options import DrillOptions
 from haop.drills.page import page_of, run_page
-from haop.drills.pages import Pages
+from haop.drills.preflight import expected
 from haop.drills.report import Expected, Report, compile_report
+from haop.drills.series import Series, Suite
 from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.verdict import ENOUGH_WRITES
-from haop.drills.workload import DEFAULT_LOAD, Workload
+from haop.drills.web_clients import Pages
+from haop.drills.workload import DEFAULT_LOAD, DrillOptions, Workload
+from haop.engines.base import SETTLED_SECONDS
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.model.config.drills import Objectives
-from haop.operations import heal, status
-from haop.postgres import drilling
+from haop.operations import status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.system import state_file
@@ -42,6 +43,8 @@ COOL_DOWN_SECONDS = 0.5
 _PROOF_SECONDS = 5.0
 _SCRIPT_SECONDS = 15.0
 
+STEADY_SECONDS = 60.0
+
 
 class DrillRun:
     """One run; `run()` lists its phases."""
@@ -55,7 +58,7 @@ class DrillRun:
         self.stage = Stage(cluster, self.ledger, self.options.max_outage_seconds)
         self.began_at = SYSTEM_CLOCK.now()
         self.expected = Expected()
-        self.route = route.DIRECT
+        self.route = workload.DIRECT
         pages = cluster.project.spec.pages
         self.pages = Pages(self.ledger, pages) if pages else None
 
@@ -87,7 +90,7 @@ class DrillRun:
                 )  # the guard does that itself
                 self.add_phases()
                 report = compile_report(self)
-                page = run_page(report, self.ledger, evidence.collect(self.cluster.project, report))
+                page = run_page(report, self.ledger, history.collect(self.cluster.project, report))
                 state_file.replace(page_of(self.cluster.project, report.id), page)
             outcome.detail = "; ".join(filter(None, (str(report.verdict.word), report.summary, saved)))
         return report
@@ -120,9 +123,9 @@ class DrillRun:
         if not assessment.status.standbys:
             raise NoPrimary("drill not started: there is no standby to promote", hint="add a node to haop.toml")
         wanted = "endpoint" if self.drill.through_endpoint else self.options.route
-        self.route = route.choose(self.cluster, "direct" if self.drill.through_network else wanted)
-        precautions.require_idle(self.cluster, assessment.status.primary.name)
-        precautions.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
+        self.route = workload.choose(self.cluster, "direct" if self.drill.through_network else wanted)
+        preflight.require_idle(self.cluster, assessment.status.primary.name)
+        preflight.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
         self.ledger.old_primary = assessment.status.primary.name
         self.ledger.target = assessment.status.standbys[0].name if self.drill.on_standby else self.ledger.old_primary
         self.server: Server = assessment.status.primary.server
@@ -149,18 +152,18 @@ class DrillRun:
         except BaseException:
             if (left := intent.read(self.cluster.project)) and not left.fault:  # nothing was broken yet
                 with suppress(HaopError):  # on an error the record stays, for haop drill heal
-                    heal.withdraw(self.cluster)
+                    feature.withdraw(self.cluster)
             raise
         if self.ledger.redundant_at is not None:
             with self.progress.step("drop the drill's table on every node"):
-                heal.finish(self.cluster)
+                feature.finish(self.cluster)
 
     @contextmanager
     def ledger_table(self) -> Iterator[None]:
         """The clients' table: on every node before they start, and read back after they have ended."""
         engine, runtime, spec = self.cluster.engine, self.cluster.runtime, self.cluster.project.spec
         with self.progress.step("create the drill's table on every node"):
-            made = drilling.make_ledger(
+            made = queries.make_ledger(
                 runtime.endpoint(self.ledger.old_primary), self.cluster.accounts.admin, spec.database, spec.owner
             )
             engine.await_replay(made, held=True)  # clients read from every standby
@@ -280,7 +283,7 @@ class DrillRun:
                 self.stage.new_primary = primary.name
             endpoint = self.cluster.runtime.endpoint(self.stage.new_primary or self.ledger.old_primary)
             database = self.cluster.project.spec.database
-            self.ledger.read_back(*drilling.read_ledger(endpoint, self.cluster.accounts.admin, database))
+            self.ledger.read_back(*queries.read_ledger(endpoint, self.cluster.accounts.admin, database))
 
     def add_phases(self) -> None:
         """Add what the guard did, by its own account, and a promotion that the drill did not wait for."""
@@ -289,3 +292,69 @@ class DrillRun:
                 self.stage.note(phase["event"], phase["node"], at=phase["at"], source=Source.GUARD)
         if self.ledger.promoted_at is None and (promotion := self.stage.promotion()):
             self.ledger.promoted_at = promotion.at
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """Which drills to run, and how often. Each round has every drill once."""
+
+    drills: tuple[Drill, ...]
+    repeat: int = 1
+    unavailable: Mapping[str, str] = field(default_factory=dict)  # drills that this cluster cannot run, and why
+    options: DrillOptions | None = None
+    seed: int | None = None  # for the order within each round, and for the instant of each fault
+
+    def suite(self, reports: Sequence[Report], stopped: str | None = None) -> Suite:
+        """The runs so far, by drill."""
+        series = tuple(
+            Series(
+                fault=drill.name,
+                wanted=self.repeat,
+                stopped=stopped,
+                reports=tuple(report for report in reports if report.fault == drill.name),
+            )
+            for drill in self.drills
+        )
+        return Suite(series=series, unavailable=self.unavailable, seed=self.seed, stopped=stopped)
+
+    def run(self, cluster: Cluster, progress: Progress) -> Iterator[Report]:
+        """Run them; each starts once the cluster is healthy again.
+
+        Raises:
+            NoPrimary: it was not healthy again within a minute; the next drill was not started.
+        """
+        chance = None if self.seed is None else random.Random(self.seed)  # noqa: S311 - not a secret
+        total = self.repeat * len(self.drills)
+        for number in range(total):
+            if number % len(self.drills) == 0:
+                queue = [*self.drills]
+                if chance:
+                    chance.shuffle(queue)
+            if number:
+                time.sleep(scaled(SETTLED_SECONDS))  # each begins in calm
+                with suppress(DeadlineExceeded):  # the drill's own check reports the reason
+                    wait_until(
+                        lambda: _steady(cluster), deadline=STEADY_SECONDS, pause=0.1, waiting_for="a healthy cluster"
+                    )
+            drill = queue.pop(0)
+            if chance:
+                time.sleep(chance.random())
+            with progress.step(f"drill {number + 1} of {total}: {drill.name}") as show:
+                report = DrillRun(cluster, drill, _Details(show), self.options).run()
+            yield report
+
+
+def _steady(cluster: Cluster) -> bool:
+    return status.disturbance(cluster, status.observe(cluster)) is None
+
+
+class _Details:
+    """Shows the steps of a drill as details of one step."""
+
+    def __init__(self, show: Callable[[str], None]) -> None:
+        self._show = show
+
+    def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
+        """Show that the step begins."""
+        self._show(title)
+        return nullcontext(self._show)

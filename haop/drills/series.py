@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from haop.drills.report import Report
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
 
 SCHEMA, SUITE_SCHEMA = "haop.drill.repeat/1", "haop.drill.suite/1"
 FIGURES = ("write_recovery_seconds", "read_recovery_seconds", "redundancy_seconds")
@@ -39,9 +39,9 @@ def spread(figures: Sequence[float | None]) -> Spread:
     return Spread(rank(0.5), rank(0.95), rank(1))
 
 
-def worst(words: Sequence[Word]) -> Word:
+def worst(words: Sequence[Result]) -> Result:
     """The worst verdict: `missed` before `inconclusive`, because it is certain."""
-    return next((word for word in (Word.MISSED, Word.INCONCLUSIVE) if word in words), Word.PASSED)
+    return next((word for word in (Result.MISSED, Result.INCONCLUSIVE) if word in words), Result.PASSED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,9 +59,9 @@ class Series:
         return sum(len(report.measured.lost) for report in self.reports)
 
     @property
-    def worst(self) -> Word:
+    def worst(self) -> Result:
         """The worst verdict. A run that is missing could not be measured."""
-        missing = [Word.INCONCLUSIVE] * (self.wanted - len(self.reports))
+        missing = [Result.INCONCLUSIVE] * (self.wanted - len(self.reports))
         return worst([*(report.verdict.word for report in self.reports), *missing])
 
     @property
@@ -113,7 +113,7 @@ class Suite:
         return alone.reports[0] if alone.wanted == len(alone.reports) == 1 else alone
 
     @property
-    def worst(self) -> Word:
+    def worst(self) -> Result:
         """The worst verdict."""
         return worst([each.worst for each in self.series])
 

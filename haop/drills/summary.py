@@ -1,14 +1,27 @@
 """A report in words and rows, for every way to show it: the terminal, a page, a summary in CI. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
-from haop.drills.application import Application
-from haop.drills.client_figures import ClientFigures
-from haop.drills.report import Promoter, Report
+from haop.drills.ledger import Ledger, Operation
+from haop.drills.measure import ClientFigures, Measurement
+from haop.drills.report import Application, Promoter, Report
 from haop.drills.series import FIGURES, Series, Spread, spread
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
+from haop.model.lsn import Lsn
 from haop.model.text import seconds, size
+from haop.operations import salvage
+
+MEANINGS = {
+    "lost": "acknowledged, but not on the new primary",
+    "split-brain": "acknowledged by the old primary after another node had been promoted",
+    "duplicate": "a transaction that took effect twice",
+    "torn": "a transaction of which only a part took effect",
+    "reordered": "a transaction that took effect in another order than acknowledged",
+    "unexpected": "no client wrote it",
+    "recovered": "committed, but the answer was lost; applications must expect these",
+}
 
 
 class Figure(NamedTuple):
@@ -67,7 +80,7 @@ def row(runs: Series) -> Row:
     """How often a drill passed, and the median and the worst of its figures."""
     if not runs.reports:
         return Row(runs.fault, "not run", ("",) * (len(HEADINGS) - 2))
-    passed = sum(report.verdict.word is Word.PASSED for report in runs.reports)
+    passed = sum(report.verdict.word is Result.PASSED for report in runs.reports)
     gaps = spread([_longest_gap(report) for report in runs.reports])
     writes, reads, redundancy = (_middle_and_worst(runs.spread(figure)) for figure in FIGURES)
     cells = (f"{passed} of {runs.wanted}", writes, _middle_and_worst(gaps), reads, redundancy, str(runs.lost))
@@ -172,7 +185,7 @@ def phases(report: Report) -> tuple[Phase, ...]:
 def advice(report: Report) -> Iterator[str]:
     """What to do next."""
     measured, goals = report.measured, report.settings["objectives"]
-    if report.verdict.word is Word.INCONCLUSIVE:
+    if report.verdict.word is Result.INCONCLUSIVE:
         yield "Repeat the drill: something could not be measured. A busy machine is the most frequent reason."
     if measured.old_primary:
         yield "Find out why the old primary accepted writes: haop events. Its rows are in .haop/salvage."
@@ -191,7 +204,60 @@ def advice(report: Report) -> Iterator[str]:
         )
     if report.promoted_by == Promoter.DRILL:
         yield "Let the guard fail over, also at night: enabled = true under [guard] in haop.toml, then haop up."
-    if report.verdict.word is Word.MISSED:
+    if report.verdict.word is Result.MISSED:
         yield "Find the cause: the timeline here, haop events, haop logs --level warning. Then repeat the drill."
-    if report.verdict.word is Word.PASSED:
+    if report.verdict.word is Result.PASSED:
         yield "Repeat it regularly, and after each change of the cluster: haop drill suite."
+
+
+class AnomalousRow(NamedTuple):
+    """A row, or the entry of a transaction in its lists."""
+
+    id: int
+    kind: str  # one of `MEANINGS`
+    client: str | None = None  # None: no client wrote it
+    seconds: float | None = None  # after the fault, when the client had its answer or gave up
+    node: str | None = None  # the server that answered
+    lsn: str | None = None  # a position in its WAL directly after the row
+    kept: str | None = None  # the WAL segment in .haop/salvage that still has the row
+
+
+def kinds(measured: Measurement) -> dict[str, Sequence[int]]:
+    """The ids of each kind of row."""
+    found = measured.effects
+    ids = (
+        measured.lost,
+        measured.old_primary,
+        found.duplicate,
+        found.torn,
+        found.reordered,
+        measured.unexpected,
+        measured.recovered,
+    )
+    return dict(zip(MEANINGS, ids, strict=True))
+
+
+def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[salvage.Segment] = ()) -> Iterator[AnomalousRow]:
+    """All rows of these kinds, the worst kinds first.
+
+    Args:
+        ledger: the history of the drill.
+        measured: its figures.
+        kept: WAL that was discarded since, oldest first.
+    """
+    wanted = {number for ids in kinds(measured).values() for number in ids}
+    logs = (*ledger.writers, ledger.pinned)
+    written = {each.id: (log.client, each) for log in logs for each in log if each.id in wanted}
+    for kind, number in chain.from_iterable(((kind, each) for each in ids) for kind, ids in kinds(measured).items()):
+        if number not in written:
+            yield AnomalousRow(number, kind)
+            continue
+        client, each = written[number]
+        lsn = str(Lsn(each.lsn)) if each.lsn else None
+        yield AnomalousRow(number, kind, client, each.ended - ledger.fault_at, each.node, lsn, _kept(kept, each))
+
+
+def _kept(segments: Sequence[salvage.Segment], each: Operation) -> str | None:
+    """The segment with the last byte of the row."""
+    found = (one.name for one in segments if one.node == each.node and one.begins < each.lsn <= one.ends)
+    return next(found, None)

@@ -4,8 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from haop.drills.client_figures import ClientFigures
-from haop.drills.measure import Measurement
+from haop.drills.measure import ClientFigures, Measurement
 from haop.drills.transactions import Effects
 from haop.model.config.drills import Objectives
 
@@ -13,7 +12,7 @@ from haop.model.config.drills import Objectives
 ENOUGH_WRITES = 20
 
 
-class Word(StrEnum):
+class Result(StrEnum):
     """Inconclusive: something could not be measured, which is never a success."""
 
     PASSED = "passed"
@@ -25,7 +24,7 @@ class Word(StrEnum):
 class Verdict:
     """The word, and the reasons if it is not `passed`."""
 
-    word: Word
+    word: Result
     reasons: tuple[str, ...] = ()
 
 
@@ -33,16 +32,16 @@ def judge(measured: Measurement, objectives: Objectives) -> Verdict:
     """Compare a measurement with the objectives."""
     wrong, unmeasured = tuple(_wrong(measured, objectives)), tuple(_unmeasured(measured))
     if wrong and unmeasured:  # what is certain is told, whatever else could not be measured
-        return Verdict(Word.MISSED, (*wrong, *unmeasured))
+        return Verdict(Result.MISSED, (*wrong, *unmeasured))
     if unmeasured:
-        return Verdict(Word.INCONCLUSIVE, unmeasured)
+        return Verdict(Result.INCONCLUSIVE, unmeasured)
     slow = tuple(_slow(measured, objectives))
     # A pause of haop itself makes figures worse, never better.
     pause = measured.pause_seconds or 0.0
     if slow and not wrong and not tuple(_slow(measured, objectives, less=pause)):
         reason = f"the test clients were paused for {pause:.2f} s, which may be the reason: is this machine overloaded?"
-        return Verdict(Word.INCONCLUSIVE, (*slow, reason))
-    return Verdict(Word.MISSED, (*slow, *wrong)) if slow or wrong else Verdict(Word.PASSED)
+        return Verdict(Result.INCONCLUSIVE, (*slow, reason))
+    return Verdict(Result.MISSED, (*slow, *wrong)) if slow or wrong else Verdict(Result.PASSED)
 
 
 def _unmeasured(measured: Measurement) -> Iterator[str]:

@@ -5,25 +5,31 @@ primary: it detects whether that accepts writes after the promotion. Another cli
 of haop itself.
 """
 
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
 import psycopg
 
-from haop.drills import transactions
+from haop.cluster import Cluster
+from haop.drills import queries, transactions
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
-from haop.drills.route import DIRECT, Route
+from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
+from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres import drilling
 from haop.postgres.connection import BoundedConnection, Login, open_connection
 from haop.postgres.errors import reason
+from haop.project import actor
+from haop.runtimes.base import Addressable
 from haop.system import waiting
+
+_CONNECT_SECONDS = 1.0
 
 STATEMENT_SECONDS = 1.0
 _TRANSACTION_WRITERS = 2
@@ -34,6 +40,61 @@ _PINNED_PAUSE_SECONDS = 0.2
 
 # SQLSTATEs of statements that were not executed: read-only, not accepting connections, no such role or database.
 _REFUSALS = {"25006", "57P03", "28000", "28P01", "3D000", "53300"}
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The addresses of the endpoint; None: clients have a list of all nodes."""
+
+    writes: Endpoint | None = None
+    reads: Endpoint | None = None
+
+    @property
+    def name(self) -> str:
+        """As `--route` has it."""
+        return "endpoint" if self.writes else "direct"
+
+
+DIRECT = Route()
+
+
+def choose(cluster: Cluster, wanted: str | None) -> Route:
+    """The route of that name; without a name, the endpoint if this machine can reach one.
+
+    Raises:
+        Refused: the endpoint is wanted, and cannot be used.
+    """
+    spec = cluster.project.spec
+    if wanted != "direct" and (writes := _address(cluster, PrimaryEndpoint.name)):
+        return Route(writes, _address(cluster, ReplicaEndpoint.name))
+    if wanted != "endpoint":
+        return DIRECT
+    if spec.places:
+        raise Refused("over several hosts, drills connect directly to the nodes", hint="omit --route")
+    if not spec.endpoint:
+        raise Refused(
+            "this cluster has no endpoint", hint="omit --route; or add [endpoint] to haop.toml, then: haop up"
+        )
+    raise Refused("the endpoint cannot be reached from this machine", hint="haop status; or use --route direct")
+
+
+def _address(cluster: Cluster, name: str) -> Endpoint | None:
+    """Its port on this machine, else its container; None if neither answers."""
+    spec, runtime = cluster.project.spec, cluster.runtime
+    if not spec.endpoint or name not in spec.sidecars:
+        return None
+    places = [Endpoint(spec.endpoint.reached_at, port)] if (port := spec.sidecars[name].port) else []
+    if isinstance(runtime, Addressable) and (container := runtime.address(name)):
+        places.append(Endpoint(container, INNER_PORT))
+    return next(filter(_answers, places), None)
+
+
+def _answers(place: Endpoint) -> bool:
+    try:
+        socket.create_connection((place.host, place.port), _CONNECT_SECONDS).close()
+    except OSError:
+        return False
+    return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,9 +231,9 @@ class Workload:
 
     def _transact(self, client: "_Client", number: int) -> "_Answer":
         lists = transactions.lists_of(number)
-        first, second, *_ = client.ask(drilling.transaction(number, lists))
+        first, second, *_ = client.ask(queries.transaction(number, lists))
         self._ledger.read[number] = {
-            name: drilling.own(items) for name, (_, _, items) in zip(lists, (first, second), strict=True)
+            name: queries.own(items) for name, (_, _, items) in zip(lists, (first, second), strict=True)
         }
         return _answer(second)
 
@@ -222,11 +283,11 @@ class _Client:
 
     def insert(self, number: int) -> _Answer:
         """Write a row."""
-        return _answer(self.ask(drilling.INSERT, drilling.row(number))[0])
+        return _answer(self.ask(queries.INSERT, queries.row(number))[0])
 
     def read(self, _: int) -> _Answer:
         """Read a row, if there is one."""
-        return next(((str(name) or None, 0) for (name,) in self.ask(drilling.SELECT)), (None, 0))
+        return next(((str(name) or None, 0) for (name,) in self.ask(queries.SELECT)), (None, 0))
 
     def _notice(self, notice: psycopg.errors.Diagnostic) -> None:
         """A cancelled wait: the write is committed on this server, and perhaps on no other."""
@@ -241,3 +302,23 @@ def _answer(row: tuple[Any, ...]) -> _Answer:
 def _close(client: _Client | None) -> None:
     if client is not None:
         client.connection.close()
+
+
+@dataclass(frozen=True, slots=True)
+class Occasion:
+    """Who ran a drill, and why: for people who must prove that drills are run."""
+
+    operator: str = ""
+    approved_by: str = ""
+    ticket: str = ""
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrillOptions:
+    """What is the same for every drill of a command."""
+
+    occasion: Occasion = field(default_factory=lambda: Occasion(operator=actor()))
+    load: Load = DEFAULT_LOAD
+    route: str | None = None  # of the clients; None: the endpoint where there is one
+    max_outage_seconds: float = 60.0  # without writes; then the cluster is repaired at once

@@ -9,6 +9,7 @@ from haop.backup import folder as repository_folder
 from haop.backup.commands import keep_findings
 from haop.backup.recovery import discard_unplaced
 from haop.cluster import Cluster, disks, orphans
+from haop.drills import feature as heal
 from haop.endpoint import control as endpoint
 from haop.engines.base import Distributed, ignored
 from haop.errors import Degraded, HaopError, Refused
@@ -18,7 +19,7 @@ from haop.model.health import lost
 from haop.model.restarts import Restarts
 from haop.model.service import Service, State
 from haop.monitoring import feature
-from haop.operations import heal, render, status
+from haop.operations import render, status
 from haop.operations import restart as restarts
 from haop.pooler import control
 from haop.project import guard_hold, intent

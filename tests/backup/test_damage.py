@@ -15,7 +15,7 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from tests import support
@@ -127,7 +127,7 @@ def test_the_weekly_test_and_the_drill_pass_with_a_sound_backup_and_fail_with_a_
     service, taken = BackupService.of(shared), take(shared, full=True)
     service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
-    assert report.verdict.word is Word.PASSED, report.verdict
+    assert report.verdict.word is Result.PASSED, report.verdict
     assert report.measured.restoration.backup == taken
     assert report.measured.restoration.expected > 20
 
@@ -138,7 +138,7 @@ def test_the_weekly_test_and_the_drill_pass_with_a_sound_backup_and_fail_with_a_
     assert f"backup {taken} is damaged" in service.read().health.untried
     home.with_suffix(".unusable").unlink()  # else the drill takes another one
     report = DrillRun(shared, find("restore"), Quiet()).run()
-    assert report.verdict.word is Word.MISSED, report
+    assert report.verdict.word is Result.MISSED, report
     assert re.search(rf"backup {taken} cannot be restored: \w+", report.verdict.reasons[0]), report.verdict
     shutil.rmtree(home)
     service.run("try")

@@ -70,7 +70,7 @@ def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
 
 
 RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
-DRILL_ENDS = "before haop.operations.heal.finish"
+DRILL_ENDS = "before haop.drills.feature.finish"
 POINTS = {
     "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_apart", signal.SIGKILL),
     "restore_recovered": (RESTORE, "after recover ", signal.SIGKILL),

@@ -21,9 +21,9 @@ import pytest
 import typer.main
 
 import haop as package
-from haop.cli import healing
+from haop.cli import options as healing
 from haop.cli.app import app
-from haop.cli.cluster import consent
+from haop.cli.commands.cluster import consent
 from haop.cluster import Cluster
 from haop.features import KINDS
 from haop.model.config.spec import ClusterSpec
@@ -423,7 +423,7 @@ def test_up_ends_with_what_dsn_prints(haop: Haop, shop: Cluster) -> None:
 def test_quiet_asks_nothing_blindly_and_still_reminds(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("haop.cli.console.ERR.quiet", True)
+    monkeypatch.setattr("haop.cli.output.console.ERR.quiet", True)
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
     monkeypatch.setattr("typer.confirm", lambda *_, **__: False)
     assert not consent(yes=False)(["remove db3"])

@@ -23,8 +23,8 @@ from hypothesis import HealthCheck, example, given, seed, settings
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
-from haop.cli import console
 from haop.cli.app import app
+from haop.cli.output import console
 from haop.connect import psql
 from haop.errors import HaopError
 from haop.features import KINDS

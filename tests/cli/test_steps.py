@@ -6,7 +6,7 @@ import time
 import pytest
 from rich.console import Console
 
-from haop.cli.steps import Steps
+from haop.cli.output.console import Steps
 from haop.system.waiting import wait_until
 
 pytestmark = pytest.mark.quick

@@ -7,7 +7,8 @@ import pytest
 from rich.console import Console, RenderableType
 
 from haop.check.results import Check, Checked, Outcome
-from haop.cli import check_table, drill_report, tables
+from haop.cli.output import check, drill
+from haop.cli.output import status as tables
 from haop.drills.catalogue import drills
 from haop.drills.series import Series
 from haop.model.config.spec import ClusterSpec, NodeSpec
@@ -78,7 +79,7 @@ def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
         Check(check=name, node="db2", outcome=outcome, evidence=evidence, seconds=0.0123)
         for name, outcome in outcomes.items()
     )
-    text = drawn(width, check_table.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
+    text = drawn(width, check.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
     assert [row[:2] for row in rows(text, "write-refused", "replication-role")] == [
         ["write-refused", "db2"],
         ["replication-role", "db2"],
@@ -89,13 +90,13 @@ def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
 @pytest.mark.parametrize("width", WIDTHS)
 def test_a_drill_and_its_figures_are_whole(width: int) -> None:
     done = report(buckets=(5,) * 55 + (0,) * 3 + (2,) * 2, bucket_span=(-55.0, 5.0), application=SEEN)
-    text = drawn(width, drill_report.report(done))
+    text = drawn(width, drill.report(done))
     assert f"{'kill db1 ↑':>56}" in text
     assert "█" * 55 + "···" in text
-    history = drawn(width, drill_report.history([done, LOSSY]))
+    history = drawn(width, drill.history([done, LOSSY]))
     assert [row[0] for row in rows(history, done.id, LOSSY.id)] == [done.id, LOSSY.id]
     assert "missed" in history
-    series = drawn(width, drill_report.series(Series(fault="kill", wanted=2, reports=(done, LOSSY))))
+    series = drawn(width, drill.series(Series(fault="kill", wanted=2, reports=(done, LOSSY))))
     for word in ("passed", "missed", "p50", "max", "sum"):
         assert word in series
-    drawn(width, drill_report.catalogue(dict.fromkeys(drills())))
+    drawn(width, drill.catalogue(dict.fromkeys(drills())))

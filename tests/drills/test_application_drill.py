@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills import pages as page_clients
-from haop.drills import past
+from haop.drills import history
+from haop.drills import web_clients as page_clients
 from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
 from haop.errors import NoPrimary
 from haop.project import intent, load
 from tests import support
@@ -44,7 +44,7 @@ def test_pages_of_the_kit_are_back_with_the_database(folder: Path, haop: Haop) -
         done = haop("-C", "shop", "drill", "failover", "--yes")
         assert done.code == 0, done.out + done.err
         (file,) = (shop.project.state / "drills").glob("*.json")
-        report = past.load(file)
+        report = history.load(file)
         seen = report.application
         assert seen
         assert (seen.failed_reads, seen.read_recovery_seconds) == (0, 0.0)
@@ -63,7 +63,7 @@ def test_an_application_that_stays_behind_is_told(folder: Path, monkeypatch: pyt
     monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # it would be waited for in vain
     with with_application(folder / "shop", 'write_page = "/save"', live="/list", one_host=True) as shop:
         report = DrillRun(shop, find("kill"), Quiet()).run()
-        assert report.verdict.word is Word.PASSED, "the database is judged"
+        assert report.verdict.word is Result.PASSED, "the database is judged"
         seen = report.application
         assert seen
         assert seen.failed_writes > 0

@@ -10,7 +10,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.drills.catalogue import drills, find, require_known
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.health import Health
@@ -60,7 +60,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
     support.await_health(shop)  # on a busy machine the guard may just wait for the synchronous standby again
     before = support.primary_of(shop)
     report = DrillRun(shop, find(name), Quiet()).run()
-    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    assert report.verdict.word is Result.PASSED, report.verdict.reasons
     assert report.measured.lost == report.measured.unexpected == report.measured.old_primary == ()
     assert report.measured.doubts == ()
     if name in MOVES | STAYS:
@@ -84,7 +84,7 @@ def test_a_drill_of_the_backups_finds_the_rows_of_its_clients(runtime, name):
         write(cluster, 1, 10)
         take(cluster)
         report = DrillRun(cluster, find(name), Quiet()).run()
-    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    assert report.verdict.word is Result.PASSED, report.verdict.reasons
     copy = report.measured.restoration
     assert (copy.expected > 0, copy.missing, copy.surplus, copy.damage) == (True, 0, 0, "")
 
@@ -125,7 +125,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
     support.await_health(shop)
     monkeypatch.setattr(processes, "signal_to", late)
     report = DrillRun(shop, find("guard-killed"), Quiet()).run()
-    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    assert report.verdict.word is Result.PASSED, report.verdict.reasons
     order = ["guard killed", "promoted"]
     assert [event.event for event in report.events if event.event in order] == order
 
@@ -145,7 +145,7 @@ def test_without_a_guard_haop_does_what_is_needed(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         for name in ("power-cut", "standby", "out-of-memory", "kill"):
             report = DrillRun(cluster, find(name), Quiet()).run()
-            assert report.verdict.word is Word.PASSED, (name, report.verdict.reasons)
+            assert report.verdict.word is Result.PASSED, (name, report.verdict.reasons)
         assert status.observe(cluster).health is Health.HEALTHY
         with pytest.raises(Refused, match="no guard is running"):
             DrillRun(cluster, find("guard-killed"), Quiet()).run()
@@ -163,7 +163,7 @@ def test_a_drill_that_does_not_exist_is_refused_by_name() -> None:
 def test_every_drill_is_in_the_documentation_and_short() -> None:
     for page in (DOCS / "drills.md", DOCS / "es" / "simulacros.md"):
         assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()
-    assert "`haop/drills/catalogue/kill.py`" in (DOCS / "architecture.md").read_text(), "the example"
+    assert "`haop/drills/catalogue/processes.py`" in (DOCS / "architecture.md").read_text(), "the example"
     for drill in drills().values():
         source = Path(__file__).parents[2] / f"{type(drill).__module__.replace('.', '/')}.py"
         assert len(source.read_text().splitlines()) <= 60

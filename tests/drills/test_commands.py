@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills import precautions
+from haop.drills import preflight
 from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop
@@ -149,7 +149,7 @@ def test_an_overdue_drill_is_a_note_that_only_strict_counts(haop: Haop, shop: Cl
 
 
 def test_a_long_transaction_is_not_lost_to_a_drill(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(precautions, "_LONGEST_TRANSACTION_SECONDS", 0.2)
+    monkeypatch.setattr(preflight, "_LONGEST_TRANSACTION_SECONDS", 0.2)
     with support.connect(shop, support.primary_of(shop), shop.accounts.application) as link, link.transaction():
         link.execute("SELECT pg_sleep(0.3)")
         code, _, error = command(haop, shop, "run", "kill")

@@ -8,20 +8,20 @@ from pathlib import Path
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills import ledger_file, past
+from haop.drills import history, queries
+from haop.drills import ledger as ledger_file
 from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import measure
 from haop.drills.report import Report
-from haop.drills.rows import remarkable
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Word, judge
+from haop.drills.summary import remarkable
+from haop.drills.verdict import Result, judge
 from haop.drills.workload import Workload
 from haop.errors import NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status
 from haop.operations.salvage import segments
-from haop.postgres import drilling
 from haop.project import intent
 from haop.system.waiting import wait_until
 from tests import support
@@ -125,7 +125,7 @@ def test_each_fault_loses_nothing_and_redundancy_comes_back(folder: Path, runtim
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster, fault)
-        assert report.verdict.word is Word.PASSED, report.verdict.reasons
+        assert report.verdict.word is Result.PASSED, report.verdict.reasons
         assert (report.old_primary, report.new_primary) == ("db1", "db2")
         assert report.measured.lost == ()
         assert report.measured.old_primary == (), "an old primary that goes on takes no write"
@@ -143,7 +143,7 @@ def test_back_and_forth_by_following_and_by_rewind(shared: Cluster, repetition: 
     before = support.primary_of(shared)
     fault = ("kill", "stop")[repetition % 2]
     report = drill(shared, fault)
-    assert report.verdict.word is Word.PASSED, report.verdict.reasons
+    assert report.verdict.word is Result.PASSED, report.verdict.reasons
     assert support.primary_of(shared) != before
     support.await_health(shared)
 
@@ -153,7 +153,7 @@ def test_three_nodes_the_third_follows_the_new_primary(folder: Path, runtime: st
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster)
-        assert report.verdict.word is Word.PASSED, report.verdict.reasons
+        assert report.verdict.word is Result.PASSED, report.verdict.reasons
         found = cluster.engine.observe()
         assert len(found.standbys) == 2
         assert all(found.streams(node.name) for node in found.standbys)
@@ -186,7 +186,7 @@ def test_acknowledged_writes_that_are_lost_are_reported_to_the_last_one(folder: 
         missing = cut.missing()
         assert len(missing) > 50
         assert set(report.measured.lost) == missing
-        assert report.verdict.word is Word.MISSED
+        assert report.verdict.word is Result.MISSED
         assert report.document()["lost_writes"] == len(missing)
         assert support.streaming(cluster).last_decision("db1").startswith("rewind")
 
@@ -198,10 +198,10 @@ def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folde
         report = cut.run()
         assert report.measured.lost == report.measured.unexpected == ()
         assert not cut.missing()
-        assert report.verdict.word is Word.PASSED, report.verdict.reasons
+        assert report.verdict.word is Result.PASSED, report.verdict.reasons
         assert report.document()["salvaged_bytes"] > 50 * 30
         assert [event for _, event, *_ in report.events].count("salvaged") == 1
-        assert past.load(past.find(cluster.project, past.LAST)).salvaged_bytes == report.salvaged_bytes
+        assert history.load(history.find(cluster.project, history.LAST)).salvaged_bytes == report.salvaged_bytes
 
 
 @pytest.mark.core
@@ -223,7 +223,7 @@ def test_an_old_primary_that_was_not_fenced_is_found_out(
         assert calls[0] == "db1"
         assert len(report.measured.old_primary) > 10
         assert set(report.measured.old_primary) <= set(report.measured.lost)
-        assert report.verdict.word is Word.MISSED
+        assert report.verdict.word is Result.MISSED
         assert any(event == "two nodes answer as primary" for _, event, *_ in report.events)
         ledger = ledger_file.load(cluster.project.state / "drills" / f"{report.id}.ledger.gz")
         lost = [
@@ -241,7 +241,7 @@ def test_a_write_whose_wait_for_a_standby_was_cancelled_is_not_acknowledged(fold
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
         spec, accounts, ledger = cluster.project.spec, cluster.accounts, Ledger(old_primary="db1")
-        made = drilling.make_ledger(nodes["db1"], accounts.admin, spec.database, spec.owner)
+        made = queries.make_ledger(nodes["db1"], accounts.admin, spec.database, spec.owner)
         cluster.engine.await_replay(made)
         waiting = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND application_name = 'haop drill'"
         with Workload(ledger, nodes, accounts.application).running():
@@ -254,7 +254,7 @@ def test_a_write_whose_wait_for_a_standby_was_cancelled_is_not_acknowledged(fold
             finally:
                 cluster.runtime.resume("db2")
         cancelled = indeterminate(ledger)
-        ledger.read_back(*drilling.read_ledger(nodes["db1"], accounts.admin, spec.database))
+        ledger.read_back(*queries.read_ledger(nodes["db1"], accounts.admin, spec.database))
         assert set(cancelled) & set(measure(ledger).recovered), "the row is there all the same"
 
 

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.cluster import Cluster
-from haop.drills import past
+from haop.drills import history
 from haop.drills.catalogue import drills, find
 from haop.drills.run import DrillRun
 from haop.model.health import Health
@@ -108,7 +108,7 @@ class Shop:
             assert self._holds(node.name, content), node.name
             assert support.sql(cluster, node.name, SCHEMA, database="shop") == [], node.name
         drills = cluster.project.state / "drills"
-        assert not past.history(cluster.project).damaged
+        assert not history.history(cluster.project).damaged
         assert not drills.exists() or {path.suffix for path in drills.iterdir()} <= {".json", ".gz", ".html"}
         self.assert_no_strays()
 
@@ -217,7 +217,7 @@ def test_a_drill_that_is_interrupted_before_anything_is_broken_leaves_nothing(sh
 
 
 @pytest.mark.parametrize(
-    "at", ["after recover from", "before set up roles", "before haop.operations.heal.finish"],
+    "at", ["after recover from", "before set up roles", "before haop.drills.feature.finish"],
     ids=["recovered", "primary_started", "table_left"],
 )  # fmt: skip
 def test_a_heal_that_is_killed_is_completed_by_the_next(shop, at):

@@ -12,17 +12,17 @@ from xml.etree import ElementTree as ET
 import pytest
 from axe_core_python.selenium import Axe
 
-from haop.cli.console import OUT
-from haop.cli.drill_report import drawn
+from haop.cli.output.console import OUT
+from haop.cli.output.drill import drawn
 from haop.drills import export
-from haop.drills.evidence import Evidence
+from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger
 from haop.drills.measure import measure
-from haop.drills.options import Occasion
 from haop.drills.page import run_page, suite_page
 from haop.drills.report import Event, Promoter, Report
 from haop.drills.series import Series, Suite
-from haop.drills.verdict import Verdict, Word
+from haop.drills.verdict import Result, Verdict
+from haop.drills.workload import Occasion
 from tests.browser import SIZES, chromium
 from tests.drills.test_past import LOSSY, report
 from tests.unit.test_measure import history, usual
@@ -49,7 +49,7 @@ def hostile() -> tuple[Report, Ledger]:
     """Whatever others can write is hostile: settings, names, messages of servers."""
     made, ledger = seen(
         lost=(7, 8),
-        verdict=Verdict(Word.MISSED, (HOSTILE,)),
+        verdict=Verdict(Result.MISSED, (HOSTILE,)),
         note=HOSTILE,
         cluster=HOSTILE,
         occasion=Occasion(HOSTILE, HOSTILE, HOSTILE, HOSTILE),

@@ -11,16 +11,16 @@ import jsonschema
 import pytest
 from rich.console import Console
 
-from haop.cli import drill_report
+from haop.cli.output import drill
 from haop.cluster import Cluster
-from haop.drills import export, past, repeat, series
-from haop.drills.application import Application
+from haop.drills import export, history, series
+from haop.drills import run as repeat
 from haop.drills.catalogue import find
-from haop.drills.expectation import expected
 from haop.drills.measure import Measurement
-from haop.drills.report import NOTES, Event, Promoter, Report, store
+from haop.drills.preflight import expected
+from haop.drills.report import NOTES, Application, Event, Promoter, Report, store
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Verdict, Word
+from haop.drills.verdict import Result, Verdict
 from haop.errors import NoPrimary
 from haop.project import intent
 from tests import support
@@ -61,7 +61,7 @@ def report(minute: int = 15, **changes: Any) -> Report:
         "old_primary": "db1",
         "new_primary": "db2",
         "measured": MEASURED,
-        "verdict": Verdict(Word.PASSED),
+        "verdict": Verdict(Result.PASSED),
         "events": (Event(0.0, "kill", "db1"), Event(0.25, "first surviving write")),
         "buckets": (0, 3, 5),
         "bucket_span": (-1.0, 2.0),
@@ -75,7 +75,7 @@ def report(minute: int = 15, **changes: Any) -> Report:
 LOSSY = report(
     20,
     measured=replace(MEASURED, lost=(1, 2, 3), write_recovery_seconds=None, redundancy_seconds=None),
-    verdict=Verdict(Word.MISSED, ("3 acknowledged writes lost; the objective is 0",)),
+    verdict=Verdict(Result.MISSED, ("3 acknowledged writes lost; the objective is 0",)),
     new_primary=None,
 )
 
@@ -108,13 +108,13 @@ def keep(cluster: Cluster, *reports: Report) -> list[Path]:
 def drawn(done: Report) -> str:
     console = Console(width=160, highlight=False, color_system=None)
     with console.capture() as capture:
-        console.print(drill_report.report(done))
+        console.print(drill.report(done))
     return capture.get()
 
 
 def test_a_stored_report_is_the_report(shop: Cluster, haop: Haop) -> None:
     for kept, path in zip((report(), LOSSY), keep(shop, report(), LOSSY), strict=True):
-        assert past.read(path) == kept
+        assert history.read(path) == kept
         assert haop("-C", "shop", "drill", "show", kept.id).out == drawn(kept)
     done = haop("-C", "shop", "drill", "show", "last", "--json")
     assert done.out == path.read_text()
@@ -129,7 +129,7 @@ def test_reports_of_every_version_fit_their_schema_and_are_read(example: Path) -
     validated(document)
     with pytest.raises(jsonschema.ValidationError):
         validated({**document, "lost": None})
-    assert "writes failed for" in drawn(past.read(example))
+    assert "writes failed for" in drawn(history.read(example))
 
 
 def test_the_history_is_newest_first_and_names_what_is_damaged(shop: Cluster, haop: Haop) -> None:
@@ -172,13 +172,13 @@ def test_what_users_of_an_application_saw_is_told_and_older_reports_go_without(s
     first, last = keep(shop, older, seen)
     document = json.loads(first.read_text())
     first.write_text(json.dumps({key: value for key, value in document.items() if key != "application"}))
-    assert past.read(first) == older
-    assert past.read(last) == seen
+    assert history.read(first) == older
+    assert history.read(last) == seen
     kept = json.loads(last.read_text())
     del kept["application"]["longest_write_gap_seconds"]  # as it was first written
     between = last.with_name("20260131T093100-failover-kill.json")
     between.write_text(json.dumps(kept))
-    assert past.read(between) == replace(seen, application=replace(SEEN, longest_write_gap_seconds=None))
+    assert history.read(between) == replace(seen, application=replace(SEEN, longest_write_gap_seconds=None))
     done = haop("-C", "shop", "drill", "history")
     assert "Page outage" in done.out
     rows = [line.split() for line in done.out.splitlines() if "failover" in line]
@@ -193,7 +193,7 @@ def test_what_users_of_an_application_saw_is_told_and_older_reports_go_without(s
 def test_the_history_fits_a_narrow_terminal() -> None:
     narrow = Console(width=80, color_system=None)
     with narrow.capture() as capture:
-        narrow.print(drill_report.history([report(30, application=SEEN), LOSSY]))
+        narrow.print(drill.history([report(30, application=SEEN), LOSSY]))
     assert all(word in capture.get() for word in (report(30).id, LOSSY.id, "Lost", "1.8 s"))
 
 
@@ -230,16 +230,16 @@ def test_no_damage_to_a_report_is_fatal(shop: Cluster, haop: Haop) -> None:
     (path,) = keep(shop, report())
     for key, value in DAMAGE:
         path.write_text(json.dumps({**report().document(), key: value}))
-        found = past.history(shop.project)
+        found = history.history(shop.project)
         assert len(found.damaged) + len(found.reports) == 1
         for whole in found.reports:
             drawn(whole)
-            drill_report.history([whole])
+            drill.history([whole])
     for text in ("", "[]", "nul", "[" * 100_000, '{"schema": NaN}'):
         path.write_text(text)
-        assert list(past.history(shop.project).damaged) == [path]
+        assert list(history.history(shop.project).damaged) == [path]
     path.write_bytes(b"\xff\xfe")
-    assert list(past.history(shop.project).damaged) == [path]
+    assert list(history.history(shop.project).damaged) == [path]
 
 
 def test_the_list_says_what_cannot_be_staged_here_and_why(shop: Cluster, haop: Haop) -> None:
@@ -263,10 +263,10 @@ def test_the_list_says_what_cannot_be_staged_here_and_why(shop: Cluster, haop: H
 
 
 def test_several_drills_have_a_spread_a_sum_and_a_worst_verdict() -> None:
-    unclear = report(25, verdict=Verdict(Word.INCONCLUSIVE, ("no successful read after the fault",)))
-    assert series.Series(fault="kill", wanted=2, reports=(report(), unclear)).worst is Word.INCONCLUSIVE
+    unclear = report(25, verdict=Verdict(Result.INCONCLUSIVE, ("no successful read after the fault",)))
+    assert series.Series(fault="kill", wanted=2, reports=(report(), unclear)).worst is Result.INCONCLUSIVE
     several = series.Series(fault="kill", wanted=3, reports=(report(), unclear, LOSSY))
-    assert several.worst is Word.MISSED
+    assert several.worst is Result.MISSED
     document = several.document()
     assert document["lost_writes"] == 3
     assert document["write_recovery_seconds"] == {"p50": 0.25, "p95": None, "max": None}
@@ -277,7 +277,7 @@ def test_runs_that_are_missing_are_no_success() -> None:
     short = series.Series(fault="kill", wanted=3, reports=(report(),), stopped="db2 is away")
     never = series.Series(fault="pause", wanted=1, reports=())
     suite = series.Suite(series=(short, never), stopped="db2 is away")
-    assert (short.worst, never.worst, suite.worst) == (Word.INCONCLUSIVE,) * 3
+    assert (short.worst, never.worst, suite.worst) == (Result.INCONCLUSIVE,) * 3
     assert short.worst_run == report()
     assert 'errors="3"' in export.junit(suite)
     assert 'message="not run: db2 is away"' in export.junit(suite)

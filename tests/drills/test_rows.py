@@ -5,13 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from haop.drills import elle
+from haop.drills import export, queries
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import measure
-from haop.drills.rows import kinds, remarkable
+from haop.drills.summary import kinds, remarkable
 from haop.drills.transactions import lists_of
 from haop.drills.workload import Workload
-from haop.postgres import drilling
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -31,7 +30,7 @@ def test_each_kind_of_row_is_found(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop")) as cluster:
         spec, accounts, ledger = cluster.project.spec, cluster.accounts, Ledger(old_primary="db1", fails_over=False)
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
-        made = drilling.make_ledger(nodes["db1"], accounts.admin, spec.database, spec.owner)
+        made = queries.make_ledger(nodes["db1"], accounts.admin, spec.database, spec.owner)
         cluster.engine.await_replay(made, held=True)
         with Workload(ledger, nodes, accounts.application).running():
             wait_until(lambda: min(map(len, ledger.transaction_writers)) > 200, deadline=60, waiting_for="transactions")
@@ -41,12 +40,12 @@ def test_each_kind_of_row_is_found(folder: Path) -> None:
             cluster.runtime.resume("db1")
             seen = ledger.acknowledged()
             wait_until(lambda: ledger.acknowledged() > seen + 20, deadline=30, waiting_for="writes again")
-        _, lists, _ = drilling.read_ledger(nodes["db1"], accounts.admin, spec.database)
+        _, lists, _ = queries.read_ledger(nodes["db1"], accounts.admin, spec.database)
         torn, mixed, repeated = sorted(lists)[:3]  # these have no transaction of the pause
-        invented, proof = drilling.row(10**9)
+        invented, proof = queries.row(10**9)
         tampered = TAMPERED.format(invented=invented, proof=proof, repeated=repeated, torn=torn, mixed=mixed)
         support.sql(cluster, "db1", tampered, database=spec.database)
-        ledger.read_back(*drilling.read_ledger(nodes["db1"], accounts.admin, spec.database))
+        ledger.read_back(*queries.read_ledger(nodes["db1"], accounts.admin, spec.database))
     found, ids = kinds(measure(ledger)), {name: lists[name][:2] for name in (torn, mixed, repeated)}
     assert found["recovered"]
     assert (found["lost"], found["unexpected"]) == ((1,), (invented,))
@@ -65,7 +64,7 @@ def test_the_history_is_written_as_elle_reads_it(folder: Path) -> None:
 
     ledger, lists = serial([Outcome.ACKNOWLEDGED, Outcome.INDETERMINATE, Outcome.REFUSED, Outcome.INDETERMINATE] * 5)
     ledger.read_back((), lists)
-    lines = [*elle.history(ledger)]
+    lines = [*export.history(ledger)]
     first, second = lists_of(1)
     assert lines[0] == (
         "{:index 0 :time 0 :type :invoke :process 0 :f :txn "

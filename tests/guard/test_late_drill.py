@@ -1,10 +1,10 @@
 """A guard may be quicker than the drill that watches it."""
 
 from haop.cluster import Cluster
-from haop.drills.catalogue.kill import Kill
+from haop.drills.catalogue.processes import Kill
 from haop.drills.run import DrillRun
 from haop.drills.stage import Stage
-from haop.drills.verdict import Word
+from haop.drills.verdict import Result
 from haop.system.waiting import wait_until
 from tests.support import Quiet
 
@@ -20,4 +20,4 @@ class Late(Kill):
 
 def test_a_fault_that_the_guard_has_already_repaired_is_proven(shop: Cluster) -> None:
     verdict = DrillRun(shop, Late(), Quiet()).run().verdict
-    assert verdict.word is not Word.INCONCLUSIVE, verdict
+    assert verdict.word is not Result.INCONCLUSIVE, verdict

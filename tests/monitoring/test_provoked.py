@@ -10,7 +10,7 @@ import pytest
 
 from haop.backup.config import Archive
 from haop.cluster import Cluster
-from haop.drills import provocations
+from haop.drills import alerts
 from haop.errors import HaopError
 from haop.monitoring import prometheus
 from haop.monitoring.config import Monitoring
@@ -85,7 +85,7 @@ def told(shop: Cluster) -> set[str]:
 @contextmanager
 def drilled(shop: Cluster) -> Iterator[None]:
     """As `haop drill alert` provokes them."""
-    for each in (*provocations.PROVOCATIONS, provocations.TEST):
+    for each in (*alerts.PROVOCATIONS, alerts.TEST):
         with prometheus.drilled(shop, each.name), each.broken(shop):
             record(shop.project, "test", each.name)  # the guard looks closer after each event, else only once a minute
             wait_until(lambda: each.alert in told(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023

@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.cluster import Cluster
+from haop.drills import queries
 from haop.drills.ledger import Ledger
 from haop.drills.measure import measure
 from haop.drills.workload import Workload
@@ -27,7 +28,6 @@ from haop.operations import failover, restart
 from haop.operations import up as operation
 from haop.operations.down import down
 from haop.operations.status import Assessment
-from haop.postgres import drilling
 from haop.postgres.connection import Login
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -129,7 +129,7 @@ def clients(shop: Shop) -> Iterator[None]:
     spec, accounts = cluster.project.spec, cluster.accounts
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
     ledger = Ledger(old_primary=support.primary_of(cluster))
-    drilling.make_ledger(nodes[ledger.old_primary], accounts.admin, spec.database, spec.owner)
+    queries.make_ledger(nodes[ledger.old_primary], accounts.admin, spec.database, spec.owner)
     with Workload(ledger, nodes, accounts.application).running():
         yield
         seen = ledger.acknowledged()
@@ -137,9 +137,9 @@ def clients(shop: Shop) -> Iterator[None]:
             lambda: ledger.acknowledged() > seen, deadline=OUTAGE_SECONDS, waiting_for="a last acknowledged write"
         )
     primary = cluster.runtime.endpoint(support.primary_of(cluster))
-    ledger.read_back(*drilling.read_ledger(primary, accounts.admin, spec.database))
+    ledger.read_back(*queries.read_ledger(primary, accounts.admin, spec.database))
     found = measure(ledger)
-    drilling.drop_ledger(primary, accounts.admin, spec.database)
+    queries.drop_ledger(primary, accounts.admin, spec.database)
     print(f"{shop.runtime}: {found.acknowledged_writes} writes, longest gap {found.longest_write_gap_seconds:.2f} s")
     assert found.acknowledged_writes > 20
     assert (found.lost, found.unexpected) == ((), ())

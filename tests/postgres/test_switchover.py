@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from haop.cluster import Cluster
+from haop.drills import queries
 from haop.drills.ledger import Ledger
 from haop.drills.measure import Measurement, measure
 from haop.drills.workload import Workload
@@ -17,7 +18,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status, switchover
 from haop.operations.up import up
-from haop.postgres import control, drilling
+from haop.postgres import control
 from haop.project import intent
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.programs import run
@@ -57,11 +58,11 @@ def load(cluster: Cluster) -> Iterator[Callable[[], Measurement]]:
     old, spec = support.primary_of(cluster), cluster.project.spec
     ledger = Ledger(old_primary=old)
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
-    drilling.make_ledger(nodes[old], cluster.accounts.admin, spec.database, spec.owner)
+    queries.make_ledger(nodes[old], cluster.accounts.admin, spec.database, spec.owner)
 
     def measured() -> Measurement:
         new = support.primary_of(cluster)
-        written = drilling.read_ledger(nodes[new], cluster.accounts.admin, spec.database)
+        written = queries.read_ledger(nodes[new], cluster.accounts.admin, spec.database)
         ledger.fault_at = ledger.begun_at
         ledger.read_back(*written)
         return measure(ledger)

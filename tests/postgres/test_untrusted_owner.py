@@ -14,7 +14,7 @@ from haop.check import compare
 from haop.check.results import Outcome, TableName
 from haop.check.run import check
 from haop.cluster import Cluster
-from haop.postgres import drilling
+from haop.drills import queries
 from haop.postgres.connection import BoundedConnection
 from tests import support
 from tests.conftest import Haop, only_local
@@ -217,8 +217,8 @@ def test_the_clients_of_a_drill_can_only_add_to_its_ledger(shop: Cluster) -> Non
     primary, spec = shop.runtime.endpoint(support.primary_of(shop)), shop.project.spec
     with owner(shop) as link:
         link.execute("CREATE SCHEMA haop_drill; CREATE VIEW haop_drill.writes AS SELECT evil(1)::bigint AS id")
-        drilling.make_ledger(primary, shop.accounts.admin, spec.database, spec.owner)
-        link.cursor().executemany(drilling.INSERT, [drilling.row(1), drilling.row(2)])
+        queries.make_ledger(primary, shop.accounts.admin, spec.database, spec.owner)
+        link.cursor().executemany(queries.INSERT, [queries.row(1), queries.row(2)])
         link.execute("INSERT INTO haop_drill.writes VALUES (3, 4), (-5, 6)")
         for attack in (
             "DELETE FROM haop_drill.writes",
@@ -236,13 +236,13 @@ def test_the_clients_of_a_drill_can_only_add_to_its_ledger(shop: Cluster) -> Non
         ):
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 link.execute(attack)
-        link.execute(drilling.transaction(5, (0, 1)))
+        link.execute(queries.transaction(5, (0, 1)))
         link.execute("UPDATE haop_drill.lists SET items = 7::bigint || items || items[1:1]")
-        found = drilling.read_ledger(primary, shop.accounts.admin, spec.database)
+        found = queries.read_ledger(primary, shop.accounts.admin, spec.database)
         assert (found.rows, found.lists, found.balances) == (frozenset({1, 2}), {0: (5,), 1: (5,)}, (-1, 1))
         reader = support.connect(shop, support.primary_of(shop), shop.accounts.application)
         reader.execute("BEGIN; SELECT count(id) FROM haop_drill.writes")  # a lock until it ends
-        drilling.drop_ledger(primary, shop.accounts.admin, spec.database)
+        queries.drop_ledger(primary, shop.accounts.admin, spec.database)
         reader.close()
         assert not is_superuser(shop)
 

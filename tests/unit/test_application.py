@@ -7,8 +7,8 @@ import pytest
 
 from haop.check.application import judge
 from haop.check.results import Outcome
-from haop.drills.application import Application, measure_pages
 from haop.drills.ledger import Ledger, Page, WriteTarget
+from haop.drills.report import Application, measure_pages
 from haop.model.config.drills import usable
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus

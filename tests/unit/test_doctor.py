@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from haop.backup.config import Archive
-from haop.cli import doctor_report
+from haop.cli.output import doctor
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.examination import REGISTRY, judge
@@ -500,7 +500,7 @@ def test_a_cluster_that_is_well_passes_every_check_of_its_runtime(runtime: str) 
     assert {diagnosis.outcome for diagnosis in examination.diagnoses} == {Outcome.PASSED}
     expected = {check.code for check in REGISTRY if check.runtime in {None, runtime}}
     assert {diagnosis.code for diagnosis in examination.diagnoses} == expected
-    assert doctor_report.exit_code(examination) == 0
+    assert doctor.exit_code(examination) == 0
 
 
 def blind(facts: Facts) -> Facts:
@@ -530,7 +530,7 @@ def test_what_could_not_be_looked_at_is_never_passed() -> None:
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous"}
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
-    assert doctor_report.document(examination, ())["not_examined"] == len(examination.ended(Outcome.NOT_EXAMINED))
+    assert doctor.document(examination, ())["not_examined"] == len(examination.ended(Outcome.NOT_EXAMINED))
 
 
 def test_a_finding_on_one_node_does_not_hide_that_another_was_not_examined() -> None:
@@ -562,10 +562,8 @@ def test_without_one_primary_the_exit_is_4_as_that_of_status() -> None:
     facts = well("local")
     assert isinstance(facts.assessment, Assessment)
     for health, code in ((Health.NO_PRIMARY, 4), (Health.TWO_PRIMARIES, 4), (Health.DEGRADED, 0)):
-        assert (
-            doctor_report.exit_code(judge(replace(facts, assessment=replace(facts.assessment, health=health)))) == code
-        )
-    assert doctor_report.exit_code(judge(setting("db1", fsync="off")(facts))) == 3
+        assert doctor.exit_code(judge(replace(facts, assessment=replace(facts.assessment, health=health)))) == code
+    assert doctor.exit_code(judge(setting("db1", fsync="off")(facts))) == 3
 
 
 def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() -> None:
@@ -604,7 +602,7 @@ def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
     )
     console = Console(width=160)
     with console.capture() as captured:
-        console.print(doctor_report.report(judge(change(well("local")))))
+        console.print(doctor.report(judge(change(well("local")))))
     text = captured.get()
     lines = [line.rstrip() for line in text.splitlines()]
     assert lines[0].startswith("error   not-durable       fsync is off on db1")

@@ -10,11 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from haop.drills import ledger_file
-from haop.drills.client_figures import ClientFigures, client_figures
+from haop.drills import ledger as ledger_file
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Moment, Outcome, Page, Source, WriteTarget
-from haop.drills.measure import Measurement, acknowledged_per_bucket, measure
-from haop.drills.verdict import Word, judge
+from haop.drills.measure import ClientFigures, Measurement, acknowledged_per_bucket, client_figures, measure
+from haop.drills.verdict import Result, judge
 from haop.errors import HaopError
 from haop.model.config.drills import Objectives
 
@@ -60,14 +59,14 @@ def history(*writers: Log, lost: Sequence[int] = (), extra: Sequence[int] = (), 
     return made
 
 
-def reason(ledger: Ledger, objectives: Objectives = STRICT) -> tuple[Word, str]:
+def reason(ledger: Ledger, objectives: Objectives = STRICT) -> tuple[Result, str]:
     verdict = judge(measure(ledger), objectives)
     return verdict.word, "; ".join(verdict.reasons)
 
 
 def test_a_usual_failover_passes() -> None:
     found = measure(history(usual()))
-    assert reason(history(usual())) == (Word.PASSED, "")
+    assert reason(history(usual())) == (Result.PASSED, "")
     assert found.write_recovery_seconds == pytest.approx(0.301)
     assert found.longest_write_gap_seconds == pytest.approx(0.305)
     assert (found.lost, found.recovered, found.unexpected, found.old_primary) == ((), (), (), ())
@@ -93,7 +92,7 @@ def test_an_outage_that_does_not_end_lasts_until_the_end() -> None:
     assert worst.gap_seconds == pytest.approx(3.004)
     assert measure(ledger).longest_write_gap_seconds == pytest.approx(3.004)
     assert reason(ledger) == (
-        Word.MISSED,
+        Result.MISSED,
         "writer 1 could not write for 3.00 s, until the drill ended; the objective is 2 s",
     )
 
@@ -102,7 +101,7 @@ def test_one_stuck_client_is_enough_to_miss_the_objective() -> None:
     stuck = log((9.0, FAULT, "db1"), (12.5, END, "db2"), client="writer 2", first=2)
     ledger = history(usual(), stuck)
     assert measure(ledger).longest_write_gap_seconds == pytest.approx(0.305), "together they seem well"
-    assert reason(ledger) == (Word.MISSED, "writer 2 could not write for 2.51 s; the objective is 2 s")
+    assert reason(ledger) == (Result.MISSED, "writer 2 could not write for 2.51 s; the objective is 2 s")
     never = Log("writer 2", first=2, step=3)
     never.append(9.0, 9.1, REFUSED)
     assert "writer 2 could not write for 4.50 s, until the drill ended" in reason(history(usual(), never))[1]
@@ -111,7 +110,7 @@ def test_one_stuck_client_is_enough_to_miss_the_objective() -> None:
 def test_a_reader_that_waits_misses_its_objective_without_an_error() -> None:
     hanging = log((9.0, FAULT, "db2"), (10.8, END, "db2"), client="reader")
     assert reason(history(usual(), readers=[hanging])) == (
-        Word.MISSED,
+        Result.MISSED,
         "reader could not read for 0.81 s; the objective is 0.5 s",
     )
 
@@ -142,7 +141,7 @@ def test_what_the_old_primary_takes_after_the_promotion_is_counted() -> None:
     pinned = log((10.1, 10.3, "db1"), first=3)
     found = measure(history(usual(), pinned=pinned))
     assert len(found.old_primary) == 19, "those that began before it do not count"
-    assert reason(history(usual(), pinned=pinned))[0] is Word.MISSED
+    assert reason(history(usual(), pinned=pinned))[0] is Result.MISSED
 
 
 @pytest.mark.parametrize(
@@ -172,25 +171,25 @@ def test_buckets_count_what_followers_of_the_primary_wrote() -> None:
 @pytest.mark.parametrize(
     ("ledger", "word", "says"),
     [
-        (history(log((9.95, FAULT, "db1"), (10.3, END, "db2"))), Word.INCONCLUSIVE, "only 10 writes acknowledged"),
-        (history(usual(), extra=[2]), Word.INCONCLUSIVE, "1 unexpected rows"),
-        (history(usual(), readers=[]), Word.INCONCLUSIVE, "no read after the fault"),
-        (history(usual(), moments=PROVEN[:1]), Word.INCONCLUSIVE, "the fault is not proven: the observer did not"),
-        (history(usual(), moments=[]), Word.INCONCLUSIVE, "not proven: the runtime did not notice it"),
-        (history(usual(), doubts=["too late"]), Word.INCONCLUSIVE, "too late"),
-        (history(usual(), Log("writer 2", first=2, step=3)), Word.INCONCLUSIVE, "writer 2 did nothing"),
+        (history(log((9.95, FAULT, "db1"), (10.3, END, "db2"))), Result.INCONCLUSIVE, "only 10 writes acknowledged"),
+        (history(usual(), extra=[2]), Result.INCONCLUSIVE, "1 unexpected rows"),
+        (history(usual(), readers=[]), Result.INCONCLUSIVE, "no read after the fault"),
+        (history(usual(), moments=PROVEN[:1]), Result.INCONCLUSIVE, "the fault is not proven: the observer did not"),
+        (history(usual(), moments=[]), Result.INCONCLUSIVE, "not proven: the runtime did not notice it"),
+        (history(usual(), doubts=["too late"]), Result.INCONCLUSIVE, "too late"),
+        (history(usual(), Log("writer 2", first=2, step=3)), Result.INCONCLUSIVE, "writer 2 did nothing"),
         (
             history(usual(), moments=[], lost=[7]),
-            Word.MISSED,
+            Result.MISSED,
             "lost; the objective is 0; the fault",
         ),
-        (history(usual(), readers=[log((9.0, FAULT, "db1"), client="reader")]), Word.MISSED, "reads did not recover"),
-        (history(log((9.0, FAULT, "db1"))), Word.MISSED, "writes did not recover"),
-        (history(usual(), lost=[7]), Word.MISSED, "1 acknowledged writes lost; the objective is 0"),
-        (history(usual(), redundant_at=None), Word.MISSED, "redundancy was not restored"),
+        (history(usual(), readers=[log((9.0, FAULT, "db1"), client="reader")]), Result.MISSED, "reads did not recover"),
+        (history(log((9.0, FAULT, "db1"))), Result.MISSED, "writes did not recover"),
+        (history(usual(), lost=[7]), Result.MISSED, "1 acknowledged writes lost; the objective is 0"),
+        (history(usual(), redundant_at=None), Result.MISSED, "redundancy was not restored"),
     ],
 )
-def test_verdicts(ledger: Ledger, word: Word, says: str) -> None:
+def test_verdicts(ledger: Ledger, word: Result, says: str) -> None:
     found = reason(ledger)
     assert found[0] is word
     assert says in found[1]
@@ -222,10 +221,12 @@ def test_a_pause_of_haop_itself_is_no_outage_of_the_cluster() -> None:
         return history(log(*spans), readers=[log(*spans, client="reader")], idle=log(*spans), lost=lost)
 
     word, says = reason(paused())
-    assert word is Word.INCONCLUSIVE
+    assert word is Result.INCONCLUSIVE
     assert "the test clients were paused for 2.00 s" in says
-    assert reason(paused(7))[0] is Word.MISSED, "a lost write stays lost"
-    assert reason(history(log(*spans)), Objectives(write_recovery_seconds=1.9))[0] is Word.MISSED, "haop was not paused"
+    assert reason(paused(7))[0] is Result.MISSED, "a lost write stays lost"
+    assert reason(history(log(*spans)), Objectives(write_recovery_seconds=1.9))[0] is Result.MISSED, (
+        "haop was not paused"
+    )
 
 
 def test_each_missed_objective_is_a_reason() -> None:

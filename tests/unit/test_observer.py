@@ -3,7 +3,7 @@
 import time
 
 from haop.drills.ledger import Ledger
-from haop.drills.observer import Observer
+from haop.drills.stage import Observer
 from haop.model.server import Role
 from haop.postgres.connection import Login
 

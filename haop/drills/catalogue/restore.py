@@ -1,14 +1,26 @@
 """A restore beside the cluster, while clients use it."""
 
+import time
+from itertools import chain
+
 from haop.backup import choice
 from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
-from haop.drills import restoring
+from haop.drills import queries
 from haop.drills.catalogue.base import Drill
+from haop.drills.ledger import Ledger, Outcome, Restoration
 from haop.drills.stage import Stage
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
+from haop.model.sync_standby_names import ARCHIVE
+from haop.postgres import replication
+from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import UNSEEN
+from haop.system.waiting import wait_until
+
+_ARCHIVE_SECONDS = 60.0
 
 
 class Restore(Drill):
@@ -35,7 +47,68 @@ class Restore(Drill):
 
     def react(self, stage: Stage) -> None:
         """Choose a position, let the clients write for another moment, then restore."""
-        stage.ledger.restoration = restoring.restore(stage)
+        stage.ledger.restoration = restore(stage)
 
 
 DRILL = Restore()
+
+
+def restore(stage: Stage) -> Restoration:
+    """Choose a position, let the clients write for another moment, then restore a copy that ends there."""
+    primary = stage.ledger.old_primary
+    with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as link:
+        before = time.monotonic()
+        target = replication.restore_point(link, "haop drill")
+        after = time.monotonic()
+        wait_until(
+            lambda: replication.has_sent(link, ARCHIVE, target),
+            deadline=_ARCHIVE_SECONDS,
+            pause=0.02,
+            waiting_for="the archive to receive the target",
+            hint="haop status",
+        )
+        lag = time.monotonic() - before
+    stage.note("the target of the restore", primary, at=before)
+    stage.hold(1)  # the clients write what the copy must not have
+    backup, damage, rows = _restored(stage, Target(lsn=target))
+    needed, forbidden = _expected(stage.ledger, before, after)
+    return Restoration(
+        backup=backup,
+        expected=len(needed),
+        missing=len(needed - rows),
+        surplus=len(forbidden & rows),
+        damage=damage,
+        archive_lag_seconds=lag,
+    )
+
+
+def _restored(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
+    """The newest backup, what is damaged, and the clients' rows in the copy."""
+    service = BackupService.of(stage.cluster)
+    newest = choice.route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
+    try:
+        recovery = Recovery.of_running(stage.cluster, target, UNSEEN)
+        database = stage.cluster.project.spec.database
+        found = recovery.audit(database, queries.ROWS, lambda event: stage.note(event, stage.target))
+    except HaopError as error:
+        return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
+    service.run("drilled", recovery.choice.backup.id)
+    damage = "" if found.whole else "pg_amcheck found damage in the restored copy"
+    if recovery.warnings:  # an older backup has taken its place
+        damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"
+    return newest, damage, queries.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
+
+
+def _expected(ledger: Ledger, before: float, after: float) -> tuple[frozenset[int], frozenset[int]]:
+    """The rows that a copy must have, and those that it must not have.
+
+    Args:
+        ledger: of the drill.
+        before: a moment before the target was chosen.
+        after: a moment after that.
+    """
+    writes = [*chain.from_iterable(log for log in ledger.writers if log not in ledger.transaction_writers)]
+    return (
+        frozenset(each.id for each in writes if each.outcome is Outcome.ACKNOWLEDGED and each.ended <= before),
+        frozenset(each.id for each in writes if each.begun >= after),
+    )

@@ -1,0 +1,225 @@
+"""adopt: turn a running PostgreSQL container into a cluster."""
+
+from pathlib import Path
+from shlex import quote
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder, open_cluster
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from haop.adoption.record import Record
+    from haop.adoption.types import Adoption
+
+
+_UNDO = "to undo it, with all data written since: haop adopt --undo"
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(adopt)
+
+
+def adopt(
+    ctx: typer.Context,
+    container: Annotated[
+        str | None, typer.Argument(metavar="CONTAINER", help="Compose service, container or volume.")
+    ] = None,
+    directory: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Project folder; default: NAME-ha.")] = None,
+    name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
+    nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
+    first_port: Annotated[
+        int | None, typer.Option(min=1024, max=65500, help="Port of db1; default: a free one, or with DIR the old one.")
+    ] = None,
+    database: Annotated[
+        str | None, typer.Option(help="Application database; default: POSTGRES_DB, or the only one.")
+    ] = None,
+    passfile: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Passwords that haop cannot find: lines *:*:*:ROLE:PASSWORD.")
+    ] = None,
+    undo: Annotated[bool, typer.Option("--undo", help="Give back the single container, with all data.")] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Turn a running postgres container into a cluster.
+
+    In the folder of a Compose project, name its database service. That service becomes the endpoint of the cluster,
+    through an override file, so the application needs no change. With DIR, or the name of a container, the old
+    container is stopped and kept, and applications need a new address.
+
+    The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. If it is interrupted,
+    run the same command again to continue. If the container cannot be adopted, haop lists every reason and exits with
+    code 2.
+
+    \b
+    Examples:
+      haop adopt db --dry-run
+      haop adopt db --nodes 3
+      haop adopt shop-db-1 ha --yes --json
+      haop adopt --undo
+    """
+    if undo:
+        if directory or name or first_port or database or passfile:
+            raise Refused("--undo takes no folder and no settings", hint="in the project's folder: haop adopt --undo")
+        _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+        return
+    if not container:
+        raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
+    from haop.adoption import adopt as operation
+    from haop.adoption import plan as planning
+    from haop.adoption.types import Adoption
+    from haop.cli.output.console import ERR, OUT, Steps, print_json, warn
+    from haop.model.finding import Severity
+
+    become_owner((folder(ctx) / (directory or "")).resolve())
+    given = planning.read(passfile) if passfile else ()
+    wishes = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=given)
+    where, plan = planning.plan(container, folder(ctx), directory, wishes)
+    if not as_json:
+        for line in _described(plan) if isinstance(plan, Adoption) else _resumed(plan):
+            OUT.print(line, soft_wrap=True)
+    finished = not isinstance(plan, Adoption) and operation.is_complete(plan)
+    if not (dry_run or finished):
+        edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
+        question = f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?"
+        if not isinstance(plan, Adoption) and plan.done and plan.override:
+            question = f"haop's lines are missing in {plan.override.file}. Write them again?"
+        confirm(question, assume=yes)
+        assessment = operation.execute(where, plan, Steps(), given)
+        for finding in assessment.findings:
+            if finding.severity is not Severity.INFO:
+                warn(finding.message, finding.hint)
+        finished = True
+        start = "" if plan.override else f"cd {quote(str(where))} && "
+        ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)
+    if as_json:
+        print_json(_document(where, plan, done=finished))
+
+
+def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop import project
+    from haop.adoption import undo
+    from haop.cli.output.console import ERR, OUT, Steps, print_json
+
+    try:
+        project.find(folder(ctx))
+    except Refused as error:
+        raise Refused(f"nothing to undo: no adopted cluster in {folder(ctx).resolve()}") from error
+    cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
+    begun, where, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
+    if word and word not in {begun.container, begun.taken.volume, begun.override and begun.override.service}:
+        raise Refused(f"the cluster in {where} was adopted from {begun.container}, not from {word}")
+    start = f"start {begun.container}"
+    if begun.override:
+        start = f"remove haop's lines from {Path(begun.override.file).name}, start {begun.override.service} as before"
+    deleted = [
+        *(node.name for node in spec.nodes if not node.volume),
+        *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
+    ]
+    steps = (
+        "make db1 the primary, stop the cluster",
+        f"move the data back within {begun.taken.volume}",
+        start,
+        f"once it answers, drop haop's roles, delete the cluster's other volumes: {', '.join(deleted)}"
+        + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
+        f"rename the folder {where.name}",
+    )
+    if not as_json:
+        for line in ("steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""):
+            OUT.print(line, soft_wrap=True)
+    if not dry_run:
+        confirm(f"Replace the cluster '{spec.name}' by the single container {begun.container}?", assume=yes)
+        where = undo.execute(cluster, begun, Steps())
+        ERR.print(f"{begun.container} runs alone again; the cluster's files are in {where}", soft_wrap=True)
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.adopt.undo/1",
+                "container": begun.container,
+                "folder": str(where),
+                "done": not dry_run,
+            }
+        )
+
+
+def _name(plan: "Adoption | Record") -> str:
+    return plan.container if isinstance(plan.container, str) else plan.container.name
+
+
+def _described(plan: "Adoption") -> list[str]:
+    """The plan as text."""
+    old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
+    place = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
+    move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
+    accounts = ", ".join(account.name for account in plan.accounts)
+    nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
+    lines = [
+        f"{old.name}: PostgreSQL {spec.postgres}, image {old.image}, {place}",
+        f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
+        "",
+        "steps:",
+        "  1. create images, containers and haop's roles"
+        + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
+        f"  2. stop {old.name}: the database is unavailable for some seconds"
+        + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
+        f"  3. reuse {place} for db1 ({move} {taken.after}; nothing is copied)",
+        "  4. start db1"
+        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else ""),
+        f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
+    ]
+    if override:
+        file = Path(override.file).name
+        how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
+        lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
+    if spec.parameters:
+        carried = ", ".join(f"{key} = {value}" for key, value in spec.parameters.items())
+        lines += ["", f"settings kept: {carried}"]
+    if plan.remarks:
+        lines += ["", "notes:"]
+        lines += [f"  - {r.code}: {r.message}" + (f"\n      {r.hint}" if r.hint else "") for r in plan.remarks]
+    return [*lines, "", _UNDO, ""]
+
+
+def _restart_policy(before: str) -> str:
+    return "" if before == "no" else f"set its restart policy to no (now {before}); "
+
+
+def _resumed(plan: "Record") -> list[str]:
+    state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
+    return [f"{plan.container} {state}", _UNDO, ""]
+
+
+def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
+    """The plan as JSON, without secrets."""
+    from dataclasses import asdict
+
+    from haop.adoption.types import Adoption
+
+    document: dict[str, Any] = {
+        "schema": "haop.adopt/1",
+        "container": _name(plan),
+        "folder": str(where),
+        "done": done,
+        "volume": asdict(plan.taken),
+        "undo": plan.undo,
+        "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
+        if plan.override
+        else None,
+    }
+    if isinstance(plan, Adoption):
+        spec = plan.spec
+        document |= {
+            "image": plan.container.image,
+            "postgres": spec.postgres,
+            "cluster": spec.name,
+            "database": spec.database,
+            "owner": spec.owner,
+            "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
+            "parameters": dict(spec.parameters),
+            "passwords": [account.name for account in plan.accounts],
+            "remarks": [asdict(remark) for remark in plan.remarks],
+        }
+    return document

@@ -1,0 +1,275 @@
+"""backup: take, list, verify, keep and remove backups; restore-point."""
+
+import re
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from haop.backup.repository import Backup, Repository
+
+_POINT = re.compile(r"[A-Za-z0-9._-]{1,60}")
+IdArgument = Annotated[str, typer.Argument(metavar="BACKUP", help="As haop backup list shows it.")]
+
+app = typer.Typer(
+    rich_markup_mode=None,
+    help="Take a backup now; list, verify, keep or remove backups. To restore one: haop restore.",
+    epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup list\n",
+)
+
+
+@app.callback(invoke_without_command=True)
+def take(
+    ctx: typer.Context,
+    full: Annotated[bool, typer.Option("--full", help="Copy everything, also what has not changed.")] = False,
+) -> None:
+    """Take a backup now, beside the scheduled ones; or list, verify, keep or remove backups.
+
+    From PostgreSQL 17 on a backup has only what has changed since the last one. To restore one: haop restore.
+
+    \b
+    Exit codes: 0 done, 1 failed, 2 refused.
+    """
+    if ctx.invoked_subcommand:
+        return
+    from haop.backup import commands
+    from haop.cli.output.console import OUT, Steps
+
+    made = commands.take(open_cluster(ctx), Steps(), full=full)
+    kind = f"changes since {made.parent}" if made.parent else "full"
+    OUT.print(f"backup {made.id}: {made.kibibytes / 1024:.0f} MiB, {kind}", soft_wrap=True)
+
+
+@app.command("list")
+def list_backups(
+    ctx: typer.Context,
+    offsite: Annotated[bool, typer.Option("--offsite", help="Those of the offsite store.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """List the backups, and the time for which the cluster can be restored.
+
+    This also works if the cluster is down, or lost.
+
+    \b
+    Examples:
+      haop backup list
+      haop backup list --offsite
+    """
+    from haop.backup import commands
+    from haop.cli.output.console import OUT, print_json, warn
+
+    cluster = open_cluster(ctx)
+    for finding in commands.keep_findings(cluster.project.spec):
+        warn(finding.message, finding.hint)
+    if not offsite:
+        found = commands.contents(cluster)
+        if as_json:
+            print_json({"schema": "haop.backups/1", **_document(found)})
+        else:
+            _print_table(found)
+            _print_state(found)
+        return
+    lines = commands.offsite_contents(cluster)
+    if as_json:
+        documents = [
+            {"line": each.name, "born": each.born and each.born.isoformat(), **_document(each.repository)}
+            for each in lines
+        ]
+        print_json({"schema": "haop.offsite/1", "lines": documents})
+        return
+    for line in lines:
+        OUT.print(f"line {line}", style="bold", soft_wrap=True)
+        _print_table(line.repository)
+        if not line.repository.backups:
+            OUT.print("it has no complete backup, so nothing can be restored; see why: haop logs --node offsite")
+    if not lines:
+        OUT.print("the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD", soft_wrap=True)
+
+
+def _document(found: "Repository") -> dict[str, object]:
+    return {
+        "backups": [
+            {
+                "id": each.id,
+                "at": each.at.isoformat(),
+                "parent": each.parent,
+                "bytes": each.kibibytes * 1024,
+                "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
+                "kept": each.kept,
+                "drilled": each.drilled,
+                "later_wal": not found.is_alone(each),
+                "usable": found.is_usable(each),
+            }
+            for each in found.backups
+        ],
+        "ranges": [{"begin": each.begin.isoformat(), "end": each.end.isoformat()} for each in found.ranges],
+        "restore_points": [
+            {
+                "name": each.name,
+                "at": each.at.isoformat(),
+                "lsn": str(each.lsn),
+            }
+            for each in found.points
+        ],
+    }
+
+
+def _print_table(found: "Repository") -> None:
+    from rich.table import Table
+
+    from haop.backup.repository import local_time
+    from haop.cli.output.console import OUT
+
+    table = Table("Backup", "Began", "Kind", "MiB", "Stored", "State", box=None)
+    table.columns[0].no_wrap = True
+    for each in found.backups:
+        kind = f"changes since {each.parent}" if each.parent else "full"
+        sizes = (
+            f"{count / 2**20:.0f}" for count in (each.kibibytes * 1024, each.stored_bytes or each.kibibytes * 1024)
+        )
+        table.add_row(each.id, local_time(each.at), kind, *sizes, _state(found, each))
+    if found.backups:
+        OUT.print(table)
+    for period in found.ranges:
+        OUT.print(f"can be restored: {period}", soft_wrap=True)
+    for each in found.backups:
+        if each.sound and found.is_alone(each):
+            OUT.print(f"can be restored, without the WAL after it: --to-name {each.id}", soft_wrap=True)
+    for point in found.points:
+        OUT.print(f"restore point {point.name}: {local_time(point.at)}", soft_wrap=True)
+
+
+def _state(found: "Repository", backup: "Backup") -> str:
+    marks = {
+        "unusable": not backup.sound,
+        "undone by a restore": backup.sound and not found.is_usable(backup),
+        "kept": backup.kept,
+        "kept: last drill": backup.drilled and not backup.kept,
+    }
+    return ", ".join(mark for mark, applies in marks.items() if applies)
+
+
+def _print_state(found: "Repository") -> None:
+    from haop.backup.repository import local_time
+    from haop.cli.output.console import OUT
+
+    if found.empty:
+        OUT.print(f"{found.place} is empty; if there is an offsite store: haop backup list --offsite", soft_wrap=True)
+    elif not found.ranges:
+        OUT.print("nothing can be restored yet; to take a backup now: haop backup", soft_wrap=True)
+    if copied := found.health.copied:
+        newest = f"backups until {found.health.elsewhere}" if found.health.elsewhere else "no backup yet"
+        OUT.print(f"in the offsite store: {newest}, WAL until {local_time(copied)}", soft_wrap=True)
+
+
+@app.command()
+def verify(
+    ctx: typer.Context,
+    ids: Annotated[list[str] | None, typer.Argument(metavar="[BACKUP]...", help="Default: all.")] = None,
+) -> None:
+    """Read every byte of backups and every record of the WAL, and report what is damaged.
+
+    This shows that nothing has changed on the disk. Whether a backup can be restored shows only a restore:
+    haop drill restore.
+
+    \b
+    Exit codes: 0 all is whole, 3 something is damaged.
+
+    \b
+    Examples:
+      haop backup verify
+    """
+    from haop.backup import commands
+    from haop.cli.output.console import ERR, OUT, Steps
+
+    cluster = open_cluster(ctx)
+    wanted, problems = commands.verify(cluster, ids or (), Steps())
+    for problem in problems:
+        ERR.print(problem, style="red", soft_wrap=True)
+    if problems:
+        advice = "take a new backup: haop backup --full"
+        if commands.contents(cluster).health.restorable:
+            advice = "a sound backup leads to the present; the damage is reported until it is older than backup.keep"
+        ERR.print(f"{advice}. What can be restored: haop backup list", soft_wrap=True)
+        raise typer.Exit(3)
+    OUT.print(f"{', '.join(wanted) or 'no backup'}, and the WAL: all is whole", soft_wrap=True)
+
+
+@app.command()
+def keep(ctx: typer.Context, backup: IdArgument) -> None:
+    """Never remove a backup, however old it is.
+
+    Once it is older than `keep`, the WAL after it is removed: haop restore --to-name BACKUP then restores its moment.
+
+    \b
+    Examples:
+      haop backup keep 20260131T030000Z
+    """
+    from haop.backup import commands
+    from haop.backup.service import BackupService
+
+    commands.mark(BackupService.of(open_cluster(ctx)), backup, kept=True)
+
+
+@app.command()
+def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
+    """Undo haop backup keep.
+
+    \b
+    Examples:
+      haop backup unkeep 20260131T030000Z
+    """
+    from haop.backup import commands
+    from haop.backup.service import BackupService
+
+    commands.mark(BackupService.of(open_cluster(ctx)), backup, kept=False)
+
+
+@app.command()
+def prune(ctx: typer.Context, yes: YesOption = False) -> None:
+    """Remove old backups now. The schedule does it after each backup.
+
+    What is older than `keep` in haop.toml goes, unless a younger backup needs it.
+
+    \b
+    Examples:
+      haop backup prune --yes
+    """
+    from haop.backup import commands
+    from haop.backup.service import BackupService
+    from haop.cli.output.console import OUT, warn
+
+    def ask(doomed: "Sequence[str]") -> None:
+        confirm(f"Remove the backups {', '.join(doomed)}?", assume=yes)
+
+    cluster = open_cluster(ctx)
+    service = BackupService.of(cluster)
+    if found := commands.keep_findings(cluster.project.spec):
+        warn(found[0].message, found[0].hint)
+        return
+    removed = commands.prune(service, ask)
+    OUT.print(f"removed {', '.join(removed)}" if removed else "all backups are needed", soft_wrap=True)
+
+
+def restore_point(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits, dots, dashes, underscores.")],
+) -> None:
+    """Name this moment, to restore it later: before a migration, for example.
+
+    \b
+    Examples:
+      haop restore-point before-migration-42
+      haop restore --to-name before-migration-42
+    """
+    from haop.backup import commands
+    from haop.cli.output.console import OUT
+    from haop.errors import Refused
+
+    if not _POINT.fullmatch(name):
+        raise Refused(f"a restore point cannot be called {name!r}", hint="letters, digits, dots, dashes, underscores")
+    OUT.print(f"restore point {name}: {commands.restore_point(open_cluster(ctx), name)}")

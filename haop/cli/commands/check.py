@@ -1,0 +1,92 @@
+"""check: verify replication now."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import JsonOption, open_cluster
+from haop.errors import HaopError
+
+if TYPE_CHECKING:
+    from haop.check.results import Checked
+    from haop.model.config.spec import ClusterSpec
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(check)
+
+
+def _url(value: str | None) -> str | None:
+    from haop.model.config.drills import usable
+
+    if value is not None and not usable(value, path=True):
+        raise typer.BadParameter(f"expected a URL such as http://127.0.0.1:8000/api/health/, not {value!r}")
+    return value
+
+
+def check(
+    ctx: typer.Context,
+    contents: Annotated[
+        bool,
+        typer.Option("--contents", help="Also compare table contents by checksum; reads every table on every node."),
+    ] = False,
+    url: Annotated[
+        str | None,
+        typer.Option(metavar="URL", callback=_url, help="Health endpoint of an application to check."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Verify replication, table contents and access on all nodes.
+
+    Each table is compared at one WAL position. Writes to the table wait until the standbys have replayed the WAL up to
+    that position, at most one second; they do not wait while the table is read. What cannot be compared is listed.
+
+    \b
+    Checks:
+      replay            every standby replays a token written on the primary, and how long that takes
+      read-only         every standby refuses writes (SQLSTATE 25006)
+      replication-role  the replication role can only replicate
+      tls               every node and every replication connection uses TLS, if the PostgreSQL build has it
+      pg_hba            every line requires scram-sha-256 or rejects, on every node
+      rows, contents    every table has the same number of rows on all nodes; with --contents, the same contents
+      others            other findings of haop status: archiving fails, an application cannot connect or write
+      application       with --url: the endpoint reports the databases correctly, and the application uses the primary
+
+    \b
+    Outcomes: ok, different, not compared (the check could not run), skipped (nothing to compare, as expected)
+    Exit codes: 0 no differences, 3 differences found, 4 no primary or two primaries, 5 some checks could not run.
+
+    \b
+    Examples:
+      haop check
+      haop check --url http://127.0.0.1:8000/api/health/
+      haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
+    """
+    from haop.check.run import check as operation
+    from haop.cli.output import check as check_table
+    from haop.cli.output import console
+    from haop.cli.output.console import Steps
+    from haop.operations.status import observe
+
+    cluster = open_cluster(ctx)
+    try:
+        _show(cluster.project.spec, operation(cluster, Steps(), contents=contents, url=url), as_json=as_json)
+    except HaopError:
+        if as_json:
+            console.print_json(check_table.no_primary_document(cluster.project.spec, observe(cluster)))
+        raise
+
+
+def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
+    """Print the result; exit with its code."""
+    from haop.check.results import Outcome
+    from haop.cli.output import check as check_table
+    from haop.cli.output import console
+
+    if as_json:
+        console.print_json(check_table.check_document(spec, checked))
+    else:
+        console.OUT.print(check_table.check(spec, checked))
+    if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
+        raise typer.Exit(code)

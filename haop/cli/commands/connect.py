@@ -1,0 +1,309 @@
+"""psql, dsn: how to connect."""
+
+import os
+import pwd
+import re
+import select
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+import typer
+from typer.core import TyperCommand
+
+from haop.cli.options import JsonOption, node_argument, open_cluster
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from haop.cluster import Cluster
+    from haop.connect.formats import Target
+
+_PSQL_OPTIONS = "haop.psql_options"
+# psql shows no SQLSTATE, so the texts of insufficient_privilege are all there is; only a hint depends on them.
+_DENIED = re.compile(rb"(?:ERROR|FATAL): +(?:42501: )?(?:permission denied|must be |must have )|no password supplied")
+
+_OVERLAP = 200  # a text may arrive in two reads
+
+
+class PassThroughCommand(TyperCommand):
+    """A command that passes the arguments after `--` to another program."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Split the arguments at the first `--`."""
+        cut = args.index("--") if "--" in args else len(args)
+        ctx.meta[_PSQL_OPTIONS] = args[cut + 1 :]
+        return super().parse_args(ctx, args[:cut])
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        """Add the arguments after `--` to the usage line."""
+        return [*super().collect_usage_pieces(ctx), "[-- PSQL-OPTIONS]"]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command(cls=PassThroughCommand)(psql)
+    app.command()(dsn)
+
+
+def psql(
+    ctx: typer.Context,
+    node: Annotated[str | None, node_argument("Connect to this node, primary or standby.", optional=True)] = None,
+    primary: Annotated[bool, typer.Option("--primary", help="Connect to the primary (default).")] = False,
+    standby: Annotated[bool, typer.Option("--standby", help="Connect to the first streaming standby.")] = False,
+    command: Annotated[
+        list[str] | None,
+        typer.Option("--command", "-c", metavar="SQL", help="Run this statement and exit; repeatable."),
+    ] = None,
+    database: Annotated[
+        str | None, typer.Option("--database", "-d", help="Another database; needs --superuser.")
+    ] = None,
+    superuser: Annotated[
+        bool, typer.Option("--superuser", help="Connect as postgres; write table names with their schema.")
+    ] = False,
+) -> None:
+    """Open psql on the application's database.
+
+    Connects as the owner of that database. Uses psql of this machine, or the one in the node's container. Arguments
+    after -- are passed to psql. Tables that you create belong to the application.
+
+    With --superuser, search_path is empty, so that a function left by the application's owner cannot run with your
+    rights. Write the schema: public.orders, \\dt public.*, CREATE EXTENSION pg_stat_statements SCHEMA public.
+
+    For scripts that expect the superuser, set psql_superuser = true under [compatibility] in haop.toml: then psql
+    always connects as postgres, with the schema public in search_path.
+
+    \b
+    Exit codes: 0 success, 1 psql failed, 2 no standby is streaming, 4 no primary or two primaries.
+
+    \b
+    Examples:
+      haop psql
+      haop psql --standby -c "SELECT pg_is_in_recovery()"
+      haop psql db2 -- --csv --file report.sql
+      haop psql --superuser -c "SELECT * FROM pg_stat_replication"
+      haop psql < changes.sql
+    """
+    from haop.connect import psql as operation
+
+    if sum((node is not None, primary, standby)) > 1:
+        raise Refused("give only one of: a node, --primary, --standby")
+    cluster = _open_as_same_user(ctx)
+    which = operation.Which.STANDBY if standby else operation.Which.PRIMARY
+    chosen = cluster.require_node(node) if node else operation.choose(cluster, which)
+    arguments = [f"--command={sql}" for sql in command or []] + ([f"--dbname={database}"] if database else [])
+    run = partial(operation.psql, cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]])
+    if cluster.project.spec.compatibility.psql_superuser:
+        operation.require_safe_public(cluster, chosen)
+        code = run(superuser=True)
+    elif superuser:
+        code = _psql_as_superuser(run)
+    else:
+        code = _psql_as_owner(run, cluster.project.spec.owner)
+    if code:
+        raise typer.Exit(1)
+
+
+def _psql_as_superuser(run: "Callable[..., int]") -> int:
+    from haop.cli.output.console import ERR
+
+    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
+    if ERR.is_terminal:
+        ERR.print(remark, style="dim")
+    if (code := run(superuser=True)) and not ERR.is_terminal:
+        ERR.print(remark)
+    return code
+
+
+def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
+    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors ends with 0."""
+    from haop.cli.output.console import ERR
+    from haop.model.config.sections import PSQL_SETTING
+
+    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
+        code = run(superuser=False)
+        may_lack_rights = bool(code)
+    else:
+        with watch_stderr(_DENIED) as denied:
+            code = run(superuser=False)
+        may_lack_rights = denied.is_set()
+    if may_lack_rights:
+        ERR.print(
+            f"hint:  haop psql connects as {owner}; if permission is denied, add --superuser, or for existing scripts "
+            f"set {PSQL_SETTING}",
+            soft_wrap=True,
+        )
+    return code
+
+
+def _open_as_same_user(ctx: typer.Context) -> "Cluster":
+    """Refuse if root would switch to the folder's owner: psql of that user could type into root's terminal."""
+    before = os.geteuid()
+    cluster = open_cluster(ctx)
+    if os.geteuid() != before:
+        user = pwd.getpwuid(os.geteuid()).pw_name
+        raise Refused(f"root cannot open psql in a project of {user}", hint=f"sudo -u {user} haop psql")
+    return cluster
+
+
+def dsn(
+    ctx: typer.Context,
+    form: Annotated[
+        Literal[
+            "libpq",
+            "django",
+            "sqlalchemy",
+            "asyncpg",
+            "jdbc",
+            "npgsql",
+            "go",
+            "go-pq",
+            "node",
+            "node-postgres",
+            "prisma",
+            "rails",
+            "pdo",
+            "env",
+        ],
+        typer.Option(
+            "--format",
+            help="Driver. go: pgx; go-pq: lib/pq; node: postgres.js; env: variables for a shell or an env_file.",
+        ),
+    ] = "libpq",
+    read: Annotated[bool, typer.Option("--read", help="For reading: prefer a standby.")] = False,
+    origin: Annotated[
+        Literal["host", "network"],
+        typer.Option("--from", help="Where clients run. host: this machine; network: the stack's own network."),
+    ] = "host",
+    route: Annotated[
+        Literal["direct", "endpoint", "pooler"],
+        typer.Option(help="direct: all nodes; endpoint: one address, see [endpoint] in haop.toml; pooler: PgBouncer."),
+    ] = "direct",
+    script: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="For another machine: print a shell script that writes the authority's certificate to FILE there, "
+            "and prints the string.",
+        ),
+    ] = None,
+    show_password: Annotated[bool, typer.Option("--show-password", help="Include the password.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Print the connection string for an application.
+
+    By default it contains all nodes, and the driver finds the primary. node-postgres, Prisma and lib/pq take only one
+    host: they need --route endpoint, whose one address always leads to the primary.
+
+    The user is the owner of the application's database. Without --show-password, most drivers read the password from
+    PGPASSWORD or the file in PGPASSFILE (Django: from DATABASE_PASSWORD).
+
+    \b
+    Examples:
+      haop dsn --format jdbc --from network
+      haop dsn --format node-postgres --route endpoint
+      haop dsn --script /etc/shop/ca.crt | ssh root@app sh
+      psql "$(haop dsn)"
+      (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
+    """
+    from haop.cli.output.console import ERR, print_json
+    from haop.connect import formats
+    from haop.connect.dsn import ROUTES, elsewhere
+
+    if script is not None and (as_json or origin == "network"):
+        raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
+    cluster = open_cluster(ctx)
+    target = ROUTES[route](cluster, read=read, network=origin == "network", show_password=show_password)
+    if script is None:
+        text = formats.FORMATS[form](target)
+    else:
+        target, certificate = elsewhere(cluster, target, script)
+        text = formats.script(formats.FORMATS[form](target), script, certificate)
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.dsn/1",
+                "format": form,
+                "dsn": text,
+                "user": target.user,
+                "database": target.database,
+                "hosts": [{"host": host.host, "port": host.port} for host in target.hosts],
+                "read": read,
+                "from": origin,
+                "root_certificate": target.ca,
+                "password": target.password,
+            }
+        )
+        return
+    typer.echo(text)
+    for remark in (*_dsn_remarks(target, form, origin), *(_script_remarks(cluster, target) if script else ())):
+        ERR.print(remark, style="dim", soft_wrap=True)
+
+
+def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
+    places = cluster.project.spec.places
+    if (host := target.hosts[0].host).startswith("127."):
+        yield f"{host} works only on a machine of the cluster; for others, set listen and allow under [endpoint]"
+    elif not target.direct:
+        yield "that machine's address must be in allow under [endpoint] in haop.toml"
+        if places and len(places.hosts) > 1:
+            others = ", ".join(each.address for each in places.hosts[1:])
+            yield f"this address is lost with its host; {others} also work"
+    elif places and places.allow is not None:
+        yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"
+
+
+def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
+    from haop.connect.formats import remarks
+
+    if target.password is None:
+        yield "the password is DATABASE_PASSWORD in .env; to include it: --show-password"
+    yield from remarks(target, form)
+    if target.ca and origin == "network":
+        yield f"haop's services have the certificate at {target.ca}; in other containers, mount .haop/tls/ca.crt there"
+
+
+@contextmanager
+def watch_stderr(pattern: re.Pattern[bytes]) -> Iterator[threading.Event]:
+    """Yields an event that is set, after the block, if the pattern was written.
+
+    Standard output takes the same way if it leads to the same file or pipe, so that both keep their order.
+    """
+    seen, ended = threading.Event(), threading.Event()
+    descriptors = (1, 2) if os.path.sameopenfile(1, 2) and not os.isatty(1) else (2,)
+    original, (source, sink) = os.dup(2), os.pipe()
+    copying = threading.Thread(target=_copy, args=(source, original, pattern, seen, ended), daemon=True)
+    copying.start()
+    for descriptor in descriptors:
+        os.dup2(sink, descriptor)
+    os.close(sink)
+    try:
+        yield seen
+    finally:
+        for descriptor in descriptors:
+            os.dup2(original, descriptor)
+        ended.set()
+        copying.join()
+        os.close(original)
+
+
+def _copy(source: int, target: int, pattern: re.Pattern[bytes], seen: threading.Event, ended: threading.Event) -> None:
+    """If the reader of the target is gone, the pipe is closed: the writer notices that as it would without haop."""
+    recent = b""
+    with suppress(OSError), os.fdopen(source, "rb", buffering=0) as pipe:
+        while True:
+            was_ended = ended.is_set()
+            if not select.select([pipe], [], [], 0.1)[0]:
+                if was_ended:  # a process in the background keeps the pipe open
+                    return
+                continue
+            if not (data := pipe.read(2**16)):
+                return
+            recent = recent[-_OVERLAP:] + data
+            if pattern.search(recent):
+                seen.set()
+            while data:
+                data = data[os.write(target, data) :]

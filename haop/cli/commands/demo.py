@@ -1,0 +1,168 @@
+"""demo: a complete failover in a temporary folder."""
+
+import os
+import shlex
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from haop.errors import Degraded, Refused
+
+if TYPE_CHECKING:
+    from haop.web.demo import Pages
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(demo)
+
+
+def demo(
+    ctx: typer.Context,
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running, and print its folder.")] = False,
+    runtime: Annotated[
+        Literal["local", "compose"], typer.Option(help="local: processes, without Docker; compose: containers.")
+    ] = "local",
+    web: Annotated[
+        bool,
+        typer.Option("--web", help="Also run a Django application and request its pages. Only with --runtime local."),
+    ] = False,
+) -> None:
+    """Show a real failover in a temporary cluster.
+
+    Runs init, up, status, drill failover, events and down on free ports, then removes everything but the drill's page:
+    a file haop-demo-*.html in the working folder. With --web, the exit code is 3 if a page could not be read.
+
+    \b
+    Examples:
+      haop demo --keep
+      haop demo --web
+      haop demo --runtime compose
+    """
+    from haop.cli.commands import cluster, logs, setup
+    from haop.cli.drill import commands
+
+    begin = partial(_begin, ctx)
+    if web:
+        _require_web(runtime)
+    page: Path | None = None
+    with _folder(keep=keep) as folder:
+        ctx.find_root().obj = folder
+        name = "shop" if runtime == "local" else f"shop-demo-{os.getpid()}"
+        with (step := begin(f"init {name} --runtime {runtime} --durability sync")):
+            setup.init(step, Path(), name=name, runtime=runtime, durability="sync", database="shop")
+        cleanup = [f"haop -C {shlex.quote(str(folder))} down --volumes"]
+        try:
+            with (step := begin("up")):
+                cluster.up(step)
+            with (step := begin("status")):
+                cluster.status(step)
+            with _application(ctx, cleanup.insert, keep=keep) if web else nullcontext():
+                with (step := begin("drill failover --yes")):
+                    try:
+                        commands.failover(step, yes=True)
+                    finally:
+                        page = _saved_page(folder)
+                with (step := begin("events")):
+                    logs.events(step)
+        finally:
+            _finish(begin, folder, page, cleanup if keep else [])
+
+
+def _finish(begin: Callable[[str], typer.Context], folder: Path, page: Path | None, cleanup: list[str]) -> None:
+    """Say where the page is, and remove the cluster; or, if it is kept, how to remove it."""
+    from haop.cli.commands import cluster
+    from haop.cli.output.console import OUT
+
+    if page:
+        OUT.print(f"\nthe drill's page, for a browser: {page}", soft_wrap=True)
+    if cleanup:
+        OUT.print(f"\nthe cluster is running in {folder}; to remove it: {'; '.join(cleanup)}", soft_wrap=True)
+        return
+    with (step := begin("down --volumes --yes")):
+        cluster.down(step, volumes=True, yes=True)
+
+
+def _saved_page(folder: Path) -> Path | None:
+    """Copy the drill's page to where it stays: the working folder, or the one for temporary files."""
+    from haop.system import state_file
+
+    for page in (folder / ".haop" / "drills").glob("*.html"):
+        for place in (Path.cwd(), Path(tempfile.gettempdir())):
+            target = place / f"haop-demo-{page.name}"
+            with suppress(OSError):
+                state_file.replace(target, page.read_bytes())
+                return target
+    return None
+
+
+def _begin(ctx: typer.Context, command: str) -> typer.Context:
+    from haop.cli.output.console import OUT
+
+    OUT.print(f"\n$ haop {command}", style="bold")
+    return typer.Context(ctx.command, parent=ctx)  # the command's locks are released with its context
+
+
+def _require_web(runtime: str) -> None:
+    from haop.web import demo as demo_web
+
+    if runtime != "local":
+        raise Refused(
+            "--web works only with --runtime local",
+            hint="with compose, a [web] table without an image in haop.toml runs the same application",
+        )
+    demo_web.require()
+
+
+@contextmanager
+def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *, keep: bool) -> Iterator[None]:
+    """Run the application; with `keep` it continues afterwards, and `add_cleanup` is given the command that ends it."""
+    from haop.cli.options import open_cluster
+    from haop.cli.output.console import OUT, Steps
+    from haop.web import demo as demo_web
+
+    cluster, steps = open_cluster(ctx), Steps()
+    OUT.print("\nthe application", style="bold")
+    with steps.step("create tables and items"):
+        demo_web.prepare(cluster)
+    with steps.step("start the application"):
+        site = demo_web.start(cluster)
+    OUT.print(f"{site.url}live/ shows which node answers each query")
+    try:
+        with demo_web.asked(site) as pages:
+            yield
+    finally:
+        if keep:
+            add_cleanup(0, f"kill {site.pid}")
+        else:
+            demo_web.end(site)
+        _print_summary(pages)
+    if pages.failed:
+        raise Degraded(f"{pages.failed} of {pages.asked} page requests failed; the first: {pages.problem}")
+
+
+def _print_summary(pages: "Pages") -> None:
+    from haop.cli.output.console import OUT
+
+    OUT.print(
+        f"\n{pages.asked} page requests during the drill; {pages.failed} failed, the slowest took "
+        f"{pages.slowest_seconds:.2f} s"
+    )
+
+
+@contextmanager
+def _folder(*, keep: bool) -> Iterator[Path]:
+    """A folder that the servers' user can enter."""
+    folder = Path(tempfile.mkdtemp(prefix="haop-demo-"))
+    folder.chmod(0o755)
+    try:
+        yield folder
+    finally:
+        if not keep:
+            shutil.rmtree(folder)

@@ -1,0 +1,130 @@
+"""logs, events: server logs and the audit trail."""
+
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from haop.cli.options import JsonOption, load_project, node_option, open_cluster
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+SinceOption = Annotated[str | None, typer.Option(metavar="10m", help="Only entries of the last 30s, 10m, 2h.")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command()(logs)
+    app.command()(events)
+
+
+def logs(
+    ctx: typer.Context,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Show new entries as they are written, until Ctrl-C.")
+    ] = False,
+    node: Annotated[list[str] | None, node_option("Only this node, or a service such as etcd-h1; repeatable.")] = None,
+    since: SinceOption = None,
+    level: Annotated[
+        Literal["info", "notice", "warning", "error", "fatal", "panic"] | None,
+        typer.Option(help="Only entries of this severity or higher."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the logs of all nodes and haop's events, by time.
+
+    Equal entries in a row are shown once, with their number; not with --follow or --json. Over several hosts it also
+    shows the logs of etcd and of the watchers.
+
+    \b
+    Examples:
+      haop logs --since 10m --level warning
+      haop logs -f --node db1
+    """
+    from haop.cli.output import console
+    from haop.operations.logs import folded, merged
+
+    cluster = open_cluster(ctx)
+    start = _start(since)
+    if follow:
+        console.start_following()
+    colours = _colours([n.name for n in cluster.project.spec.nodes])
+    lines = merged(cluster, node or [], follow=follow, since=start, level=level)
+    for line, times in ((line, 1) for line in lines) if as_json or follow else folded(lines):
+        if as_json:
+            console.print_line(
+                {
+                    "schema": "haop.log/1",
+                    "at": line.at.isoformat(timespec="milliseconds"),
+                    "node": line.node,
+                    "level": line.level,
+                    "client": line.client,
+                    "message": line.message,
+                }
+            )
+        else:
+            console.print_log(line, colours.get(line.node, "bold"), times)
+
+
+def events(
+    ctx: typer.Context,
+    since: SinceOption = None,
+    last: Annotated[int | None, typer.Option(metavar="N", min=1, help="Only the last N events.")] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the audit trail: who ran which command, and its result.
+
+    It also lists services that ended unexpectedly. The trail is stored in .haop/events.jsonl. Routine events (up,
+    restart, changes of the synchronous standbys) are removed after 4 to 8 MB of newer events. Failovers, switchovers,
+    rebuilds, adoptions and drills are kept forever.
+
+    Over several hosts it also lists Patroni's failovers, and other operators' commands of the last 90 days.
+
+    \b
+    Examples:
+      haop events --last 20
+      haop events --since 24h --json | jq 'select(.outcome != "done")'
+    """
+    from dataclasses import asdict
+    from functools import partial
+
+    from haop.cli.output import console
+    from haop.model.text import one_line
+    from haop.operations import logs
+
+    project = load_project(ctx)
+    warn = partial(typer.secho, fg="yellow", err=True)
+    for event in logs.events(project, since=_start(since), last=last, warn=warn):
+        if as_json:
+            at = event.at.isoformat(timespec="milliseconds")
+            console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))
+        else:
+            when = event.at.astimezone().strftime("%Y-%m-%d %H:%M:%S")
+            console.print_plain(
+                (when, "dim"), (" ", ""), (one_line(logs.sentence(event)), "" if event.outcome == "done" else "red")
+            )
+
+
+def _start(since: str | None) -> "datetime | None":
+    from datetime import UTC, datetime, timedelta
+
+    try:
+        return datetime.now(UTC) - timedelta(seconds=_duration(since)) if since else None
+    except OverflowError as error:
+        raise Refused(f"--since: {since} is too long", hint="omit --since to show everything") from error
+
+
+def _duration(text: str) -> float:
+    from haop.model.config.table import parse_duration
+
+    try:
+        return parse_duration(f"{text}in" if text.endswith("m") else text)
+    except ValueError as error:
+        raise Refused(f"--since: {error}") from error
+
+
+def _colours(nodes: list[str]) -> dict[str, str]:
+    from haop.cli.output.status import NODE_COLOURS
+
+    return dict(zip(nodes, NODE_COLOURS, strict=False))

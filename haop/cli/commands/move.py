@@ -1,0 +1,188 @@
+"""move, export: take the cluster to several hosts and back, or describe it for another tool."""
+
+import sys
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.commands.setup import ADMITS, HostOption
+from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from haop.cluster import Cluster
+
+app = typer.Typer(
+    no_args_is_help=True,
+    rich_markup_mode=None,
+    help="Describe this cluster for another tool.",
+    epilog="\b\nExamples:\n  haop export cnpg > shop.yaml\n",
+)
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(move)
+
+
+def move(
+    ctx: typer.Context,
+    to: Annotated[
+        Path | None, typer.Argument(metavar="[DIR]", help="Folder of the new cluster; made if missing.")
+    ] = None,
+    nodes: Annotated[int | None, typer.Option(min=2, max=9, help="Number of nodes; default: 3.")] = None,
+    host: HostOption = None,
+    back: Annotated[bool, typer.Option("--back", help="Move back to this cluster, which is stopped.")] = False,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="With --back: without what the other cluster has written.")
+    ] = False,
+    yes: YesOption = False,
+) -> None:
+    """Move this cluster to several hosts, without losing a write; or back.
+
+    The new cluster begins as a copy. Then writes stop for some seconds: the old primary shuts down, and the new
+    cluster is promoted with all of its data. The old one is kept. Applications need the new addresses.
+
+    \b
+    Exit codes: 0 done, 1 failed (the message says what is running), 2 refused, 4 no primary.
+
+    \b
+    Examples:
+      haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
+          --host h3=ssh://ops@h3,10.0.0.3
+      haop move --back
+    """
+    from haop.errors import Refused
+
+    if accept_loss and not back:
+        raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")
+    if back and (to or nodes or host):
+        raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
+    here = open_cluster(ctx, changing="move")
+    if not (back or to):
+        hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
+        raise Refused("where to?", hint=hint)
+    if accept_loss:
+        _give_up(here, assume=yes)
+        return
+    ask = partial(
+        _confirm, f"Stop writes, and move {f'back to {here.project.root}' if back else f'to {to}'}?", assume=yes
+    )
+    if not sys.stdin.isatty():
+        ask()  # before anything is copied
+    if back:
+        _move(_other(here), here, here, ask)
+    else:
+        there = _made(here, to or Path(), nodes, host or ())
+        _move(here, there, here, ask)
+
+
+def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], None]") -> None:
+    """Run it; the command holds the lock of one of the clusters already."""
+    from haop.cli.commands.cluster import show_started
+    from haop.cli.output.console import ERR, Steps
+    from haop.operations import move as moving
+    from haop.project import locks
+
+    for slot in moving.uncopied(old):
+        ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
+    if (places := new.project.spec.places) and places.allow == ():
+        ERR.print(f"in {new.project.root} {ADMITS}", style="yellow", soft_wrap=True)
+    elif places and places.allow:
+        admits = f"{new.project.root} admits clients only from its hosts and {', '.join(places.allow)}"
+        ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
+    other = new if held is old else old
+    try:
+        with locks.held(other.project, "move"), other.engine.alone("move"):
+            show_started(new, moving.move(old, new, Steps(), ask), as_json=False)
+    except KeyboardInterrupt:
+        ERR.print(f"\n{moving.interrupted(old, new)}", style="yellow", soft_wrap=True)
+        raise
+
+
+def _made(here: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Cluster":
+    """The new cluster; its folder is made if it is missing."""
+    from haop.cluster import Cluster
+    from haop.errors import Refused
+    from haop.operations import move as moving
+    from haop.operations.init import InitOptions
+
+    made = Cluster.of(moving.successor(here, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts))))
+    if nodes and nodes != (has := len(made.project.spec.nodes)):
+        raise Refused(f"{made.project.root} has {has} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
+    return made
+
+
+def _give_up(here: "Cluster", *, assume: bool) -> None:
+    """Start this cluster without what its successor has written."""
+    from haop.cli.commands.cluster import show_started
+    from haop.cli.output.console import Steps
+    from haop.operations import move as moving
+    from haop.project import locks, moved
+
+    left = moved.departure(here.project)
+    there = _other(here) if left is None or Path(left.to).exists() else None
+    question = "Start this cluster again, without what was written since it moved?"
+    with ExitStack() as held:
+        if there:
+            held.enter_context(locks.held(there.project, "move"))
+            held.enter_context(there.engine.alone("move"))
+        problem = moving.doubt(there) if there else f"{left.to if left else 'its folder'} is gone"
+        if problem:
+            confirm_in_person(
+                f"{problem}. If the other cluster runs, or ever starts again, two accept writes. {question}"
+            )
+        else:
+            confirm(question, assume=assume)
+        show_started(here, moving.put_back(here, there, Steps(), sure=bool(problem)), as_json=False)
+
+
+def _confirm(question: str, *, assume: bool) -> None:
+    from haop.errors import Refused
+
+    try:
+        confirm(question, assume=assume)
+    except Refused as error:
+        raise Refused(error.message, hint="to move: repeat it, or --yes; nothing has changed for clients") from error
+
+
+def _other(here: "Cluster") -> "Cluster":
+    """The cluster that has taken the place of this one, or that this one is a copy of."""
+    from haop import project
+    from haop.cluster import Cluster
+    from haop.errors import Refused
+    from haop.project import moved
+
+    left, copied = moved.departure(here.project), moved.arrival(here.project)
+    if not (left or copied):
+        raise Refused("this cluster has not moved", hint="haop up")
+    return Cluster.of(project.load(Path(left.to if left else copied.origin if copied else "")))
+
+
+@app.callback()
+def root() -> None:
+    """Describe this cluster for another tool."""
+
+
+@app.command()
+def cnpg(
+    ctx: typer.Context,
+    physical: Annotated[
+        bool, typer.Option("--physical", help="Copy the data directory instead of an import with pg_dump.")
+    ] = False,
+) -> None:
+    """Print a manifest for CloudNativePG on Kubernetes, whose new cluster copies this one.
+
+    Its comments say what to do before. It has no passwords. haop does not talk to Kubernetes.
+
+    \b
+    Examples:
+      haop export cnpg > shop.yaml
+    """
+    from haop.operations import export
+
+    typer.echo(export.cnpg(open_cluster(ctx), physical=physical), nl=False)

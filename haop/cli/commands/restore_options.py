@@ -1,0 +1,120 @@
+"""The options that say what to restore, and the result: for `restore`, `up --from-backup` and `copy`."""
+
+import sys
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from haop.backup.choice import Target
+    from haop.backup.from_backup import Request
+    from haop.backup.lineage import Line
+    from haop.backup.recovery import Recovery
+
+_NAMED = "Of a haop restore-point, the newest of that name; or of a backup."
+_ACCEPT = "If WAL is damaged or missing, restore what comes before it."
+_LINE = "If several clusters have written to the backups: which one to restore."
+TimeOption = Annotated[
+    str | None, typer.Option("--to-time", metavar="TIME", help="As 2026-01-31 12:00:00, in this machine's time zone.")
+]
+NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAMED)]
+LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
+AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT)]
+LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE)]
+
+
+def parse_time(text: str) -> datetime:
+    """A time as people write it and as haop prints it; without a zone, that of this machine.
+
+    Raises:
+        ValueError: it is none.
+    """
+    rest, _, zone = text.strip().rpartition(" ")
+    if zone in {"UTC", "GMT", "Z"}:
+        return datetime.fromisoformat(f"{rest}+00:00")
+    return datetime.fromisoformat(text.strip()).astimezone()
+
+
+def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest: bool) -> "Target":
+    """The target of these options.
+
+    Raises:
+        Refused: not exactly one was given, or it cannot be read.
+    """
+    from haop.backup.choice import Target
+    from haop.model.lsn import Lsn
+
+    given = [each for each in (time, name, lsn) if each is not None]
+    if len(given) + latest != 1 or "" in given:
+        last = "" if len(given) > 1 and not latest else " and --latest"
+        hint = f"one of --to-time, --to-name, --to-lsn{last}; what is possible: haop backup list"
+        several = " Several were given." if len(given) + latest > 1 else ""
+        raise Refused(f"restore to which moment?{several}", hint=hint)
+    try:
+        return Target(parse_time(time) if time else None, Lsn.parse(lsn) if lsn else None, name)
+    except (ValueError, OverflowError) as error:
+        times = '--to-time "2026-01-31 12:00:00"; a zone is UTC or an offset, as in "2026-01-31 12:00:00+01:00"'
+        hint = times if time else "--to-lsn 0/3000148"
+        raise Refused(f"cannot read {time or lsn!r}", hint=hint) from error
+
+
+def request(
+    time: str | None, name: str | None, lsn: str | None, line: str | None, *, accept_loss: bool, yes: bool
+) -> "Request":
+    """What a new cluster is to begin with; without a target, the latest state."""
+    from haop.backup.from_backup import Request
+
+    target = parse_target(time, name, lsn, latest=(time, name, lsn) == (None, None, None))
+    return Request(
+        target=target,
+        accept_loss=accept_loss,
+        line=line,
+        ask=partial(_ask_line, yes=yes),
+        confirm=partial(_confirm, yes=yes),
+    )
+
+
+def _confirm(doubt: str, *, yes: bool) -> bool:
+    from haop.cli.output.console import warn
+
+    warn(doubt, None)
+    return yes or (sys.stdin.isatty() and typer.confirm("Restore until that commit?", err=True))
+
+
+def _ask_line(found: "Sequence[Line]", *, yes: bool) -> "Line":
+    """Show the lines, and ask. --yes answers only if one of them has clearly outlived the others."""
+    from haop.backup.lineage import obvious
+    from haop.cli.output.console import ERR
+
+    ERR.print(f"{len(found)} clusters have written to these backups:", style="yellow")
+    for line in found:
+        ERR.print(f"  {line}", soft_wrap=True)
+    by_name, likely = {line.name: line for line in found}, obvious(found)
+    if yes and likely:
+        ERR.print(f"restoring {likely.name}: it was there first, and has the last commit", soft_wrap=True)
+        return likely
+    if not sys.stdin.isatty():
+        raise Refused(
+            "which line is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
+        )
+    typed = typer.prompt("Restore which line", default=likely.name if likely else None, err=True).strip()
+    if typed not in by_name:
+        raise Refused(f"there is no line {typed!r}; nothing was changed", hint=f"lines: {', '.join(by_name)}")
+    return by_name[typed]
+
+
+def print_result(recovery: "Recovery", *, as_json: bool = False, shown: "Sequence[str]" = ()) -> None:
+    """What was restored, and what was wrong on the way, unless that was shown before."""
+    from haop.cli.output.console import ERR, OUT, warn
+
+    for remark in recovery.remarks:
+        if remark not in shown:
+            warn(remark, None)
+    choice = recovery.choice
+    (ERR if as_json else OUT).print(f"restored {choice.summary}, from backup {choice.backup.id}", soft_wrap=True)

@@ -1,0 +1,286 @@
+"""switchover, failover, rejoin, rebuild: change the roles of nodes by hand."""
+
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import (
+    DryRunOption,
+    JsonOption,
+    ToOption,
+    YesOption,
+    confirm,
+    confirm_in_person,
+    node_argument,
+    open_cluster,
+)
+
+if TYPE_CHECKING:
+    from haop.engines.base import Note, Promotion, Salvage
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command()(switchover)
+    app.command()(failover)
+    app.command()(rejoin)
+
+
+def switchover(
+    ctx: typer.Context,
+    to: ToOption = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="With a pooler: end transactions that outlast its pause_timeout.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Move the primary role to a standby, without data loss.
+
+    The standby catches up, then the primary shuts down cleanly and becomes a standby. Clients are disconnected, and
+    writes fail for about as long as the shutdown takes; those of a pooler only wait. If the standby cannot take over,
+    the old primary is started as primary again.
+
+    \b
+    Exit codes: 0 done, 1 failed (the old primary is primary again), 2 refused, 4 the cluster is not healthy enough.
+
+    \b
+    Examples:
+      haop switchover --dry-run
+      haop switchover --to db2 --yes
+    """
+    from haop.cli.output.console import OUT, Steps, print_json
+    from haop.operations import switchover as operation
+
+    cluster = open_cluster(ctx, changing=None if dry_run else "switchover")
+    plan = operation.plan(cluster, to)
+    summary = f"stop {plan.old}, promote {plan.new}, make {plan.old} its standby"
+    waiting: tuple[str, ...] = ()
+    if not dry_run:
+        confirm(f"{summary[0].upper()}{summary[1:]}?", assume=yes)
+        waiting = operation.execute(cluster, plan, Steps(), lambda *_: None, force=force)
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.switchover/1",
+                "done": not dry_run,
+                "old_primary": plan.old,
+                "new_primary": plan.new,
+            }
+        )
+    else:
+        for line in (
+            [f"plan: {summary}"] if dry_run else [f"{plan.new} is primary, {plan.old} is its standby", *waiting]
+        ):
+            OUT.print(line, soft_wrap=True)
+
+
+def failover(
+    ctx: typer.Context,
+    to: ToOption = None,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="Promote even if acknowledged writes may be lost.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace a failed primary with the most advanced standby.
+
+    Refused while a primary answers. haop fences the failed primary, then promotes the standby. If the disk of the
+    failed primary is readable, the standby first replays the WAL that it lacks. Another standby that then has the same
+    WAL is promoted instead if it is ready much sooner. A fenced node does not start until you run haop rejoin NODE. If
+    only a fenced node still has data, --to NODE --accept-loss makes it primary again, without the writes of later
+    primaries.
+
+    \b
+    Exit codes: 0 promoted; 1 fenced, but no standby promoted; 2 refused: a primary answers, or writes may be lost;
+    3 promoted, but WAL is missing (its range is shown); 4 no standby answers.
+
+    \b
+    Examples:
+      haop failover --dry-run
+      haop failover --to db2 --yes
+    """
+    from haop.cli.output.console import OUT, print_json
+    from haop.operations import failover as operation
+
+    cluster = open_cluster(ctx, changing=None if dry_run else "failover")
+    plan = operation.plan(cluster, to, accept_loss=accept_loss)
+    summary = _summary(plan)
+    if not dry_run:
+        _ask(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
+        plan = operation.execute(cluster, to, _event_printer(), accept_loss=accept_loss, without=plan.without)
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.failover/1",
+                "done": not dry_run,
+                "new_primary": plan.node,
+                "fence": plan.fence,
+                "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
+                "salvaged": [_salvage(each) for each in plan.salvaged],
+            }
+        )
+    else:
+        for line in [f"plan: {summary}"] if dry_run else [f"{plan.node} is primary", *_next_steps(plan)]:
+            OUT.print(line, soft_wrap=True)
+    if not plan.complete:
+        raise typer.Exit(3)
+
+
+def _ask(plan: "Promotion", question: str, *, assume: bool) -> None:
+    if plan.without:
+        lost = " or ".join(plan.without)
+        confirm_in_person(f"If {lost} runs, or ever starts with its data, two nodes accept writes. {question}")
+    else:
+        confirm(question, assume=assume)
+
+
+def _next_steps(plan: "Promotion") -> list[str]:
+    """What was salvaged, and the command that makes each fenced node a standby."""
+    damaged = {each.node for each in plan.salvaged if each.damaged}
+    commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
+    return [*plan.told] + [f"make {node} a standby: haop {command} {node}" for node, command in commands.items()]
+
+
+def _summary(plan: "Promotion") -> str:
+    if plan.reinstated:
+        return f"make {plan.node} primary again, without the writes of later primaries"
+    if plan.without:
+        return f"give up {' and '.join(plan.without)}, then promote {plan.node}"
+    standby, sooner = plan.node, plan.ready_sooner
+    if sooner:
+        standby = f"{sooner}, or {plan.node} if {sooner} lacks WAL after salvage"
+    return f"fence {', '.join(plan.fence)}, then promote {standby}" if plan.fence else f"promote {standby}"
+
+
+def _salvage(salvage: "Salvage") -> dict[str, object]:
+    return {
+        "node": salvage.node,
+        "from_lsn": str(salvage.begin),
+        "to_lsn": str(salvage.reached),
+        "bytes": salvage.bytes,
+        "seconds": salvage.seconds,
+        "complete": salvage.complete,
+        "missing_bytes": salvage.missing_bytes,
+        "missing_from_lsn": None if salvage.complete else str(salvage.reached),
+        "missing_to_lsn": None if salvage.complete or not salvage.end else str(salvage.end),
+        "trouble": salvage.trouble,
+    }
+
+
+def rejoin(
+    ctx: typer.Context,
+    node: Annotated[str, node_argument("A former primary, or a standby that cannot follow the primary.")],
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Make a former primary a standby; rewind its data if needed.
+
+    The WAL that a rewind discards is kept in .haop/salvage/. If the node cannot be rewound, haop tells you to clone it
+    again: haop rebuild NODE.
+
+    \b
+    Exit codes: 0 the node is streaming, 2 it is the primary, 4 there is no primary to follow.
+
+    \b
+    Examples:
+      haop rejoin db1
+    """
+    from haop.cli.output.console import OUT, print_json
+    from haop.operations import rejoin as operation
+
+    cluster = open_cluster(ctx, changing=None if dry_run else f"rejoin {node}")
+    plan = operation.plan(cluster, node)
+    decision = None
+    if not dry_run:
+        if plan.rewinds:
+            confirm(f"{plan}. Continue?", assume=yes)
+        decision = operation.execute(cluster, node, _event_printer())
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.rejoin/1",
+                "done": not dry_run,
+                "node": node,
+                "plan": str(plan),
+                "decision": decision,
+            }
+        )
+    else:
+        OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
+
+
+def _event_printer() -> "Note":
+    """Prints each event on standard error, with the seconds since the start of the command."""
+    from rich.text import Text
+
+    from haop.cli.output.console import ERR
+
+    begun = time.monotonic()
+
+    def print_event(event: str, node: str) -> None:
+        ERR.print(Text.assemble((f"+{time.monotonic() - begun:.2f}", "dim"), f" {node} {event}"))
+
+    return print_event
+
+
+def _register_rebuild(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(rebuild)
+
+
+def rebuild(
+    ctx: typer.Context,
+    node: Annotated[str, node_argument("A standby or a former primary, not the current primary.")],
+    from_backup: Annotated[
+        bool, typer.Option("--from-backup", help="Copy the newest backup; the primary sends only what is newer.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace a node's data with a fresh clone of the primary. Asks first.
+
+    For a standby that needs WAL which the primary has removed, or whose data are unusable after an interrupted rewind
+    or a disk error. The old data are deleted only after the clone is complete, so the disk needs space for both. If the
+    clone fails, the node keeps its old data. WAL that only this node has is kept in .haop/salvage/.
+
+    \b
+    Exit codes: 0 the node is streaming, 1 failed, 2 refused (the node is the primary; not confirmed), 4 no primary.
+
+    \b
+    Examples:
+      haop rebuild db2 --dry-run
+      haop rebuild db2 --yes
+      haop rebuild db2 --from-backup   if a copy of the primary would cost too much
+    """
+    from haop.cli.output.console import ERR, OUT, Steps, print_json
+    from haop.operations import rebuild as operation
+
+    cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}", guarded=True)
+    plan = operation.plan(cluster, node, from_backup=from_backup)
+    decision = None
+    if not dry_run:
+        confirm(f"{plan[0].upper()}{plan[1:]}. Continue?", assume=yes)
+        try:
+            decision = operation.execute(cluster, node, Steps(), from_backup=from_backup)
+        except KeyboardInterrupt:
+            ERR.print(f"\nunless it is a standby again, {node} has the data of before: haop status", style="yellow")
+            raise
+    if as_json:
+        print_json(
+            {
+                "schema": "haop.rebuild/1",
+                "done": not dry_run,
+                "node": node,
+                "plan": plan,
+                "decision": decision,
+            }
+        )
+    else:
+        OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)

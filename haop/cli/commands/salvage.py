@@ -1,0 +1,115 @@
+"""salvage: the WAL that a rewind or a rebuild discarded, and that no other node has."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
+
+if TYPE_CHECKING:
+    from haop.operations.salvage import Kept
+
+app = typer.Typer(
+    no_args_is_help=True,
+    rich_markup_mode=None,
+    help="List or delete WAL that a rewind or a rebuild discarded.\n\nIt is kept in .haop/salvage/.",
+    epilog="\b\nExamples:\n  haop salvage list\n  haop salvage remove --older 90d\n",
+)
+
+
+@app.command("list")
+def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
+    """List the kept WAL, oldest first: its node, range, size and age.
+
+    It can contain acknowledged writes that no node has any more, so haop never deletes it automatically. meta.json in
+    each folder explains how to read it. haop doctor reports when the total exceeds 1 GB.
+
+    \b
+    Examples:
+      haop salvage list
+      haop salvage list --json | jq '.kept[] | select(.node == "db1").name'
+    """
+    from dataclasses import asdict
+
+    from haop.cli.output import console
+    from haop.model.text import size
+    from haop.operations import salvage
+
+    project = load_project(ctx)
+    kept, total = salvage.listed(project), salvage.size(project)
+    if as_json:
+        console.print_json(
+            {
+                "schema": "haop.salvage/1",
+                "bytes": total,
+                "limit_bytes": salvage.LIMIT,
+                "kept": [{**asdict(each), "kept_at": each.kept_at.isoformat()} for each in kept],
+            }
+        )
+        return
+    for each in kept:
+        console.OUT.print(_description(each), soft_wrap=True)
+    console.OUT.print(f"{len(kept)} folder{'' if len(kept) == 1 else 's'}, {size(total)} in .haop/salvage")
+
+
+@app.command()
+def remove(
+    ctx: typer.Context,
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="NAME...", help="Name as shown by haop salvage list.")
+    ] = None,
+    older: Annotated[str | None, typer.Option(metavar="90d", help="Everything older than this: 12h, 90d, 6mo.")] = None,
+    yes: YesOption = False,
+) -> None:
+    """Delete kept WAL permanently. Asks first.
+
+    \b
+    Exit codes: 0 removed, 2 refused (no such name; not confirmed).
+
+    \b
+    Examples:
+      haop salvage remove db1-1-0_3000148-0_3012A60-20261124T081500Z
+      haop salvage remove --older 90d --yes
+    """
+    from haop.cli.output.console import OUT
+    from haop.errors import Refused
+    from haop.model.text import size
+    from haop.operations import salvage
+
+    project = open_cluster(ctx, changing="salvage remove", guarded=True).project
+    if bool(names) == bool(older):
+        raise Refused("give either names or --older", hint="haop salvage list")
+    kept = salvage.chosen(project, names) if names else _older(salvage.listed(project), older or "")
+    if kept:
+        descriptions = "".join(f"\n{_description(each)}" for each in kept)
+        confirm(f"Delete permanently:{descriptions}\nContinue?", assume=yes)
+        salvage.remove(project, kept)
+    deleted, left = size(sum(each.bytes for each in kept)), size(salvage.size(project))
+    OUT.print(f"deleted {len(kept)} folder{'' if len(kept) == 1 else 's'}, {deleted}; {left} left in .haop/salvage")
+
+
+def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
+    from datetime import UTC, datetime, timedelta
+
+    from haop.cli.output.console import warn
+    from haop.errors import Refused
+    from haop.model.config.table import minutes_or_months, parse_duration
+
+    if count := minutes_or_months(text):
+        warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
+    try:
+        before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
+    except (ValueError, OverflowError) as error:
+        raise Refused(f"--older: expected an age such as 12h, 90d or 6mo, not {text!r}") from error
+    return tuple(each for each in kept if each.kept_at < before)
+
+
+def _description(each: "Kept") -> str:
+    from datetime import UTC, datetime
+
+    from haop.model.text import elapsed, size
+
+    origin = "origin unknown: meta.json is missing or unreadable"
+    if each.node:
+        origin = f"WAL that only {each.node} had: {each.from_lsn} to {each.to_lsn} on timeline {each.timeline}"
+    return f"{each.name}\n  {origin}\n  {size(each.bytes)}, kept {elapsed(each.kept_at, datetime.now(UTC))} ago"

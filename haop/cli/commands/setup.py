@@ -1,0 +1,180 @@
+"""init, join, render: write the project's files."""
+
+from pathlib import Path
+from shlex import quote
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster
+
+if TYPE_CHECKING:
+    from haop.operations.init import Initialised
+    from haop.project import Project
+
+ADMITS = (
+    "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
+)
+
+EngineOption = Annotated[
+    Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
+]
+DurabilityOption = Annotated[
+    Literal["async", "sync"], typer.Option(help="sync: a commit waits until a standby has it too.")
+]
+HostOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME=DOCKER,ADDRESS",
+        help="A host, as h1=ssh://ops@h1,10.0.0.1 or h1=context:h1,10.0.0.1; once for each.",
+    ),
+]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command()(init)
+    app.command()(join)
+    app.command()(render)
+
+
+def init(
+    ctx: typer.Context,
+    directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="Folder to create; default: current.")] = Path(),
+    name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
+    nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
+    postgres: Annotated[int | None, typer.Option(min=15, max=18, help="Major version; default: newest.")] = None,
+    runtime: Annotated[
+        Literal["compose", "local", "hosts"] | None,
+        typer.Option(help="How nodes run; default: compose if Docker is available, else local processes."),
+    ] = None,
+    engine: EngineOption = "streaming",
+    host: HostOption = None,
+    durability: DurabilityOption = "async",
+    database: Annotated[str, typer.Option(help="Name of the application's database and of its owner.")] = "app",
+    first_port: Annotated[
+        int | None, typer.Option(min=1024, max=65500, help="Port of the first node; default: free ports from 5432.")
+    ] = None,
+    pg_bindir: Annotated[
+        Path | None, typer.Option(help="Folder of PostgreSQL's programs (or HAOP_PG_BINDIR); default: detected.")
+    ] = None,
+) -> None:
+    """Create a project folder for a cluster. Overwrites nothing.
+
+    Writes haop.toml, .env with random passwords, .gitignore and stack/.
+
+    \b
+    Examples:
+      haop init shop
+      haop init shop --nodes 3 --durability sync --first-port 6000
+      haop init shop --runtime local
+      haop init shop --engine patroni --nodes 3 --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
+          --host h3=ssh://ops@h3,10.0.0.3
+    """
+    from haop.cli.output.console import OUT
+    from haop.operations.init import InitOptions, initialise
+
+    wishes = InitOptions(
+        name=name,
+        nodes=nodes,
+        postgres=postgres,
+        runtime=runtime,
+        engine=engine,
+        durability=durability,
+        database=database,
+        first_port=first_port,
+        bindir=str(pg_bindir.resolve()) if pg_bindir else None,
+        hosts=tuple(host or ()),
+    )
+    where = (folder(ctx) / directory).resolve()
+    become_owner(where)
+    result = initialise(where, wishes)
+    if not result.made:
+        OUT.print(f"{result.project.root} is already a project; nothing changed")
+        return
+    _print_summary(result)
+    OUT.print("settings: haop.toml; passwords: .env; next: " + _next(directory))
+
+
+def _print_summary(result: "Initialised") -> None:
+    from haop.cli.output.console import OUT
+
+    root, spec = result.project.root, result.project.spec
+    ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
+    OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
+    if spec.places and len(spec.places.hosts) > 1:
+        OUT.print(ADMITS, soft_wrap=True)
+    if result.why:
+        OUT.print(f"runtime {spec.runtime}: {result.why}", soft_wrap=True)
+    warn_of_git(result.project)
+
+
+def join(ctx: typer.Context) -> None:
+    """Take over a cluster over several hosts on another machine.
+
+    Run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and the keys of the
+    cluster's authority, over ssh from one of the hosts, and admits this machine's address in pg_hba.conf.
+
+    \b
+    Examples:
+      haop join
+    """
+    from haop.cli.output.console import OUT
+    from haop.operations.join import join
+
+    host = join(load_project(ctx))
+    OUT.print(f"read .env and the cluster's authority from {host}; next: haop status")
+
+
+def render(
+    ctx: typer.Context,
+    check: Annotated[
+        bool, typer.Option("--check", help="Write nothing; print a diff and exit with 3 if stack/ is outdated.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Update stack/ from haop.toml. Refuses if a file in stack/ was edited by hand.
+
+    \b
+    Exit codes: 0 success, 2 a file was edited by hand, 3 outdated (with --check).
+
+    \b
+    Examples:
+      haop render --check
+    """
+    from haop.cli.output.console import OUT, print_json
+    from haop.model.text import escape_controls
+    from haop.operations.render import compare, refresh, summary
+
+    cluster = open_cluster(ctx, changing=None if check else "render")
+    changes = compare(cluster.project, cluster.stack()) if check else refresh(cluster)
+    if as_json:
+        print_json({"schema": "haop.render/1", "stale": changes.stale and check, "changed": dict(changes.diffs)})
+    elif check:
+        typer.echo(escape_controls("".join(changes.diffs.values())) or "stack/ is up to date", nl=not changes.stale)
+    else:
+        OUT.print(f"stack/: wrote {summary(changes.diffs)}" if changes.stale else "stack/ is up to date")
+    if check and changes.stale:
+        raise typer.Exit(3)
+
+
+def warn_of_git(project: "Project") -> None:
+    """Warn that `git clean -x` deletes passwords and data; printed by `init` and by the first `up`."""
+    from haop.cli.output.console import ERR
+
+    if project.repository:
+        content = "passwords, certificates" + (" and all databases" if project.spec.runtime == "local" else "")
+        ERR.print(
+            f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})",
+            style="yellow",
+            soft_wrap=True,
+        )
+        ERR.print(
+            "  hint: use git clean -fdx -e .env -e .haop; or move both out of the repository (docs/getting-started.md)",
+            style="dim",
+            soft_wrap=True,
+        )
+
+
+def _next(directory: Path) -> str:
+    return "haop up" if directory == Path() else f"cd {quote(str(directory))} && haop up"

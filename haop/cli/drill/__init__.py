@@ -1,0 +1,1 @@
+"""`haop drill` and its subcommands. Begin with `commands.py`."""

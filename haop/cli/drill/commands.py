@@ -1,0 +1,182 @@
+"""drill: cause a failure on purpose, and measure its effect on clients."""
+
+from typing import Annotated
+
+import typer
+
+from haop.cli import options as healing
+from haop.cli.drill import alert, history
+from haop.cli.drill import run as drill_run
+from haop.cli.drill.options import Fault, RunOptions, runs_drills
+from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
+
+app = typer.Typer(
+    no_args_is_help=True,
+    rich_markup_mode=None,
+    help="Cause a failure on purpose, and measure its effect on clients.",
+    epilog="\b\nExamples:\n  haop drill failover --yes\n  haop drill suite\n  haop drill show last\n",
+)
+
+
+@app.callback()
+def group() -> None:
+    """Cause a failure on purpose, and measure its effect on clients."""
+
+
+@app.command()
+@runs_drills
+def failover(
+    ctx: typer.Context,
+    *,
+    fault: Annotated[Fault, typer.Option(help="How the primary fails; see haop drill list.")] = "kill",
+    options: RunOptions,
+) -> None:
+    """Make the primary fail under load, and measure the failover.
+
+    Afterwards the old primary rejoins as a standby. Test clients write and read every 5 ms through multi-host
+    connection strings. They use their own schema, haop_drill, which is dropped afterwards. Applications lose their
+    connections to the old primary. haop then looks for every acknowledged write on the new primary, and compares the
+    results with [objectives].
+
+    With --repeat, the nodes take turns as primary. The series stops if the cluster is not healthy within a minute after
+    a drill, and on Ctrl-C; the results so far are shown. The worst verdict decides the exit code.
+
+    A drill that is interrupted before the failure leaves nothing behind. After that, run haop drill heal to repair the
+    cluster. A new drill does that first, after asking (with --yes, without asking).
+
+    \b
+    Exit codes:
+      0  passed
+      3  an objective was missed
+      4  not run: the cluster is not healthy enough
+      5  inconclusive
+
+    \b
+    Examples:
+      haop drill failover
+      haop drill failover --fault pause --yes --json
+      haop drill failover --repeat 20 --yes
+    """
+    from haop.drills.catalogue import find
+
+    drill_run.run(ctx, (find(fault),), options)
+
+
+@app.command()
+@runs_drills
+def run(
+    ctx: typer.Context,
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Drills; see haop drill list.")],
+    *,
+    options: RunOptions,
+) -> None:
+    """Run drills from the list, one after the other.
+
+    What haop drill failover --help says about clients, measurements and interruptions holds for every drill.
+
+    \b
+    Exit codes:
+      0  passed
+      3  an objective was missed
+      4  not run: the cluster is not healthy enough
+      5  inconclusive
+
+    \b
+    Examples:
+      haop drill run switchover
+      haop drill run kill standby power-cut --repeat 5 --yes
+    """
+    from haop.drills.catalogue import find
+
+    drill_run.run(ctx, tuple(dict.fromkeys(map(find, names))), options)
+
+
+@app.command()
+@runs_drills
+def restore(ctx: typer.Context, *, options: RunOptions) -> None:
+    """Prove that the backups can be restored.
+
+    Restores the newest backup beside the cluster, recovers it to a moment during the drill, and deletes the copy again.
+    The drill passes if the backup is whole, all indexes are sound, and the copy has exactly the writes that the test
+    clients had made by then. The cluster goes on; the disk needs space for the copy.
+
+    \b
+    Exit codes:
+      0  passed
+      2  there is no backup
+      3  the backup is damaged, or an objective was missed
+      4  not run: the cluster is not healthy enough
+      5  inconclusive
+
+    \b
+    Examples:
+      haop drill restore --yes
+    """
+    from haop.drills.catalogue import find
+
+    drill_run.run(ctx, (find("restore"),), options)
+
+
+@app.command()
+@runs_drills
+def suite(
+    ctx: typer.Context,
+    *,
+    full: Annotated[bool, typer.Option("--full/--quick", help="Also run variants, such as partition-clients.")] = False,
+    options: RunOptions,
+) -> None:
+    """Run every drill that this cluster supports.
+
+    \b
+    Exit codes:
+      0  passed
+      3  an objective was missed
+      4  not run: the cluster is not healthy enough
+      5  inconclusive
+
+    \b
+    Examples:
+      haop drill suite --yes
+      haop drill suite --full --repeat 5 --seed 7 --yes --json
+    """
+    from haop.drills.catalogue import drills
+
+    chosen = tuple(drill for drill in drills().values() if full or not drill.variant)
+    drill_run.run(ctx, chosen, options, all_possible=True)
+
+
+@app.command()
+def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False) -> None:
+    """Repair the cluster after an interrupted drill.
+
+    It does not matter when and how the drill was interrupted: Ctrl-C, a closed terminal, SIGKILL. Reconnects networks,
+    resumes paused processes, makes sure that there is one primary and that every standby is streaming, and drops the
+    drill's schema. If no standby was promoted yet, the old primary stays primary, so that no row is lost. haop up does
+    the same. If it is interrupted, run it again.
+
+    \b
+    Exit codes: 0 repaired, or nothing to repair; 1 failed partway; 2 not confirmed; 4 no node can be primary.
+
+    \b
+    Examples:
+      haop drill heal
+      haop drill heal --yes --json
+    """
+    from haop.cli.output import console
+    from haop.project import intent
+
+    cluster, primary = open_cluster(ctx, changing="drill heal"), None
+    if record := intent.read(cluster.project):
+        confirm(f"Interrupted: {record.summary}. Repair the cluster?", assume=yes)
+        primary = healing.run(cluster)
+    if as_json:
+        healed = {"action": record.action, "node": record.node, "at": record.at} if record else None
+        console.print_json({"schema": "haop.drill.heal/1", "healed": healed, "primary": primary})
+    elif record:
+        console.OUT.print(f"repaired after: {record.summary}; {primary} is primary, all standbys are streaming")
+    else:
+        console.OUT.print("nothing to repair: no drill or switchover was interrupted")
+
+
+history.register(app)
+alert.register(app)

@@ -1,0 +1,199 @@
+"""What the commands have in common that run drills: ask, run, show, and the exit code."""
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import TYPE_CHECKING
+
+import typer
+
+from haop.cli import options as healing
+from haop.cli.drill.options import RunOptions
+from haop.cli.options import confirm_name, open_cluster
+from haop.errors import HaopError, Refused
+from haop.system import state_file
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.drills.catalogue.base import Drill
+    from haop.drills.report import Report
+    from haop.drills.run import DrillRun, Plan
+    from haop.drills.series import Suite
+
+if TYPE_CHECKING:
+    from haop.drills.ledger import Ledger
+    from haop.drills.report import Report
+    from haop.drills.series import Suite
+    from haop.project import Project
+
+PAGE = ".html"
+
+
+def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *, all_possible: bool = False) -> None:
+    """Run drills once the cluster is healthy and the operator has agreed; show the report, or a table of several.
+
+    Args:
+        ctx: the command's.
+        drills: one after the other.
+        options: of the command.
+        all_possible: leave out what the cluster cannot run.
+    """
+    from haop.cli.output.console import Steps
+    from haop.drills import preflight
+    from haop.drills.catalogue import require_known
+    from haop.drills.run import DrillRun, Plan
+
+    check(options.output)
+    options.check()
+    drill_options = options.of_drills()
+    cluster = open_cluster(ctx, changing="drill", guarded=True)
+    require_known(cluster.project.spec.objectives)
+    preflight.require_permission(cluster, given=options.allow_production)
+    healing.heal_first(cluster, assume=options.yes)
+    unavailable = {drill.name: reason for drill in drills if (reason := drill.obstacle(cluster))}
+    if all_possible:
+        drills = tuple(drill for drill in drills if drill.name not in unavailable)
+    for name, reason in {} if all_possible else unavailable.items():
+        raise Refused(f"drill {name} is not possible: {reason}", hint="haop drill list shows what this cluster can run")
+    plan = Plan(drills=drills, repeat=options.repeat, seed=options.seed, unavailable=unavailable, options=drill_options)
+    first = DrillRun(cluster, drills[0], Steps(), drill_options)
+    first.require_steady_state()
+    _announce(cluster, plan, first, options)
+    if not options.yes:
+        question = (
+            f"{_question(cluster, plan, first)}\n{preflight.connected_clients(cluster, first.ledger.old_primary)}"
+        )
+        confirm_name(question, cluster.project.spec.name)
+    prepare(cluster.project)
+    reports: list[Report] = []
+    try:
+        reports.extend([first.run()] if len(drills) * options.repeat == 1 else plan.run(cluster, Steps()))
+    except (HaopError, OSError, KeyboardInterrupt) as error:
+        if len(drills) * options.repeat > 1:
+            stopped = getattr(error, "message", None) or getattr(error, "strerror", None) or "interrupted"
+            _show(cluster, plan.suite(reports, stopped), options)
+        raise
+    finally:
+        healing.remind(cluster)
+    _exit(_show(cluster, plan.suite(reports), options))
+
+
+def _announce(cluster: "Cluster", plan: "Plan", first: "DrillRun", options: RunOptions) -> None:
+    """How long several drills will take, and whether the operator's limit is too short for a failover."""
+    from haop.drills.preflight import duration
+    from haop.model.text import elapsed_seconds, seconds
+
+    if (total := len(plan.drills) * plan.repeat) > 1:
+        length = duration(cluster.project, plan.drills, plan.repeat)
+        typer.echo(f"{total} drills will take about {elapsed_seconds(length)}", err=True)
+    band = first.expected.write_recovery_seconds
+    if band and first.options.max_outage_seconds < band[-1]:
+        limit = f"--max-outage {options.max_outage} may end the drill before a standby takes over"
+        typer.echo(f"{limit}: that takes {seconds(band[0])} to {seconds(band[-1])} here", err=True)
+
+
+def _question(cluster: "Cluster", plan: "Plan", first: "DrillRun") -> str:
+    name, times = cluster.project.spec.name, len(plan.drills) * plan.repeat
+    if len(plan.drills) > 1:
+        return f"Run {times} drills on '{name}': {', '.join(drill.name for drill in plan.drills)}?"
+    role = "a standby" if first.drill.on_standby else "the primary"
+    series = f", {times} drills in a row" if times > 1 else ""
+    return f"Drill '{first.drill.name}' on {first.stage.target}, {role} of '{name}'{series}: it {first.drill.does}."
+
+
+def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Word":
+    """Show the results, and write the files; returns the verdict."""
+    from haop.cli.output import console
+    from haop.cli.output import drill as drill_report
+
+    page = None
+    try:
+        page = write(cluster.project, suite, options.output)
+    finally:  # files first: the terminal may be closed, and the results are shown even if a file could not be written
+        if options.as_json:
+            console.print_json(suite.subject.document())
+        elif suite.reports:
+            console.OUT.print(drill_report.drawn(suite.subject))
+    if page and not options.as_json:
+        for file in options.output or ():
+            console.OUT.print(f"written: {file}", style="dim", soft_wrap=True)
+        console.OUT.print(f"page: {page}", style="dim", soft_wrap=True)
+    return suite.worst
+
+
+def _exit(word: "Word") -> None:
+    from haop.drills.verdict import Result
+
+    if code := {Result.PASSED: 0, Result.MISSED: 3, Result.INCONCLUSIVE: 5}[word]:
+        raise typer.Exit(code)
+
+
+def check(files: Sequence[Path] | None) -> None:
+    """Refuse files that could not be written, before anything is broken.
+
+    Raises:
+        Refused: the suffix names no format, or the folder does not exist.
+    """
+    from haop.drills import export
+
+    for file in files or ():
+        if file.suffix not in {PAGE, *export.WRITERS}:
+            raise Refused(f"cannot write {file}: unknown format", hint="end the name with .html, .md or .xml")
+        target = Path(os.path.realpath(file))  # it may be a link
+        if not target.parent.is_dir():
+            raise Refused(f"cannot write {file}: folder {target.parent} does not exist")
+        if target.is_dir() or not os.access(target if target.exists() else target.parent, os.W_OK):
+            raise Refused(f"cannot write {file}: permission denied, or it is a folder")
+
+
+def prepare(project: "Project") -> None:
+    """Create the folder of the reports, before anything is broken.
+
+    Raises:
+        Refused: that is not possible.
+    """
+    folder = project.state / "drills"
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        with TemporaryFile(dir=folder):
+            pass
+    except OSError as error:
+        raise Refused(f"cannot write reports to {folder}: {error.strerror}") from error
+
+
+def write(project: "Project", suite: "Suite", files: Sequence[Path] | None) -> Path | None:
+    """Write the page of a single run or of a suite into the project's state, and the files that were asked for.
+
+    Returns:
+        Where the page is; None if there was no run to tell of.
+
+    Raises:
+        HaopError: a file cannot be written.
+    """
+    from haop.drills import export
+    from haop.drills.page import page_of, suite_page
+    from haop.drills.report import Report
+
+    page = None
+    if suite.reports:
+        page = page_of(project, min(report.id for report in suite.reports))
+        if not isinstance(suite.subject, Report):
+            page = page.with_name(f"{page.stem}-suite{PAGE}")
+            state_file.replace(page, suite_page(suite, lambda report: _ledger(project, report)))
+    for file in files or ():
+        try:
+            if file.suffix != PAGE:
+                file.write_text(export.WRITERS[file.suffix](suite), encoding="utf-8")
+            elif page:
+                file.write_bytes(page.read_bytes())
+        except OSError as error:
+            raise HaopError(f"cannot write {file}: {error.strerror}", hint="the reports are in .haop/drills") from error
+    return page
+
+
+def _ledger(project: "Project", report: "Report") -> "Ledger | None":
+    from haop.drills import ledger
+
+    path = project.state / "drills" / f"{report.id}.ledger.gz"
+    return ledger.load(path) if path.exists() else None

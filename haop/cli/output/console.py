@@ -1,0 +1,147 @@
+"""Output: results on standard output, progress and remarks on standard error."""
+
+import io
+import itertools
+import json
+import os
+import select
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from typing import Any
+
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.live import Live
+from rich.segment import Segment
+from rich.spinner import Spinner
+from rich.style import Style
+from rich.text import Text
+
+from haop.model.service import LogLine
+from haop.model.text import escape_controls
+from haop.system.waiting import meanwhile
+
+
+class _SafeConsole(Console):
+    """Escapes control characters and markup: the text contains names from the database."""
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        """Escape each segment that rich draws."""
+        for text, style, control in super().render(renderable, options):
+            yield Segment(text if control else escape_controls(text), style, control)
+
+
+class _ProgressConsole(_SafeConsole):
+    """Continues when its reader is gone: progress is not worth aborting a command for."""
+
+    def on_broken_pipe(self) -> None:
+        """Discard the rest."""
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
+
+
+# Without a terminal, lines are wide: the output goes to a file or to grep, where a table must not be cut.
+_WIDTH = None if sys.stdout.isatty() else int(os.environ.get("COLUMNS", "160"))
+OUT = _SafeConsole(highlight=False, markup=False, width=_WIDTH)
+ERR = _ProgressConsole(stderr=True, highlight=False, markup=False)
+
+
+def start_following() -> None:
+    """Flush each line, and exit as soon as the reader closes the pipe, even if no further line comes."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)
+    if not sys.stdout.isatty():  # a closed terminal sends SIGHUP
+        poll = select.poll()
+        poll.register(sys.stdout, 0)  # an error and a closed pipe are reported without being asked for
+        threading.Thread(target=lambda: poll.poll() and os._exit(0), daemon=True, name="reader").start()
+
+
+def warn(message: str, hint: str | None) -> None:
+    """Write a warning to standard error, also with --quiet: the command has left something undone."""
+    sys.stderr.write(escape_controls(f"warning: {message}\n" + (f"hint:    {hint}\n" if hint else "")))
+
+
+def print_json(document: Any) -> None:
+    """Write one JSON document to standard output."""
+    sys.stdout.write(json.dumps(document, indent=2, default=str) + "\n")
+
+
+def print_line(document: Any) -> None:
+    """Write one JSON document as one line, and flush it for readers that follow."""
+    sys.stdout.write(json.dumps(document, default=str) + "\n")
+    sys.stdout.flush()
+
+
+def print_log(line: LogLine, colour: str, times: int = 1) -> None:
+    """Print a log entry, and how often it is there; its continued lines are indented."""
+    style = {"warning": "yellow", "error": "red", "fatal": "bold red", "panic": "bold red"}.get(line.level, "")
+    when = line.at.astimezone().strftime("%H:%M:%S.%f")[:-3]
+    client, (first, *more) = f" {line.client}:" if line.client else "", line.message.splitlines() or [""]
+    message = "\n    ".join([f"{first} ({times} times)" if times > 1 else first, *more])
+    print_plain(
+        (when, "dim"), (f" {line.node:8} ", colour), (f"{line.level:7}", style), (client, "dim"), (f" {message}", "")
+    )
+
+
+def print_plain(*parts: tuple[str, str]) -> None:
+    """Print a line of (text, style) pairs without wrapping it. Much faster than rich's layout, for long logs.
+
+    Control characters are escaped: clients can write them into the log.
+    """
+    styled = OUT.is_terminal and not OUT.no_color
+    OUT.file.write("".join(_styled(text, style) if styled else escape_controls(text) for text, style in parts) + "\n")
+
+
+def _styled(text: str, style: str) -> str:
+    return Style.parse(style).render(escape_controls(text))
+
+
+class Steps:
+    """Shows each step and its duration: live on a terminal; elsewhere when it ends, and every ten seconds."""
+
+    def __init__(
+        self, console: Console = ERR, monotonic: Callable[[], float] = time.monotonic, *, every: float = 10.0
+    ) -> None:
+        self._console = console
+        self._monotonic = monotonic
+        self._every = every
+
+    @contextmanager
+    def step(self, title: str) -> Iterator[Callable[[str], None]]:
+        """Show a step."""
+        begun, live = self._monotonic(), self._console.is_interactive
+        done, failed = ("✓", "✗") if live else ("ok", "failed")
+        details: deque[str] = deque(maxlen=1)
+        try:
+            with self._spinner(title, begun, details) if live else self._reminder(title, begun, details):
+                yield details.append
+        except BaseException:
+            self._print(failed, "red", title, begun)
+            raise
+        self._print(done, "green", title, begun)
+
+    def _spinner(self, title: str, begun: float, details: deque[str]) -> Live:
+        spinner = Spinner("dots", text=title)
+
+        def tick() -> Spinner:
+            """The text wraps instead of being cut: a cut number would be a wrong number."""
+            seconds = self._monotonic() - begun
+            detail = f"  {details[0]}" if details else ""
+            spinner.update(text=Text.assemble(title, (f"  {seconds:.1f} s{detail}", "dim") if seconds > 1 else ""))
+            return spinner
+
+        return Live(console=self._console, transient=True, refresh_per_second=12, get_renderable=tick)
+
+    def _reminder(self, title: str, begun: float, details: deque[str]) -> AbstractContextManager[None]:
+        def remind() -> None:
+            self._print("...", "dim", title, begun, details[0] if details else "")
+
+        return meanwhile(remind, itertools.repeat(self._every), name=f"progress of {title}")
+
+    def _print(self, mark: str, style: str, title: str, begun: float, detail: str = "") -> None:
+        duration = (f"{self._monotonic() - begun:.2f} s", "dim")
+        line = Text.assemble((mark, style), f" {title}  ", duration, f"  {detail}" if detail else "")
+        with suppress(OSError):  # a full disk below redirected output must not stop the command
+            self._console.print(line, soft_wrap=not self._console.is_interactive)

@@ -1,0 +1,217 @@
+"""Drills as rich draws them: one report, a series, past drills, the available faults. Pure."""
+
+from collections.abc import Mapping, Sequence
+
+from rich import box
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from haop.cli.output.fitted_table import Column, FittedTable
+from haop.drills import summary
+from haop.drills.catalogue import drills
+from haop.drills.report import Application, Report
+from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
+from haop.drills.summary import HEADINGS, MEANINGS, AnomalousRow
+from haop.drills.verdict import Result
+from haop.model.text import seconds, shortened, sparkline
+
+_VERDICTS = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONCLUSIVE: "bold yellow"}
+
+
+def drawn(results: Report | Series | Suite) -> RenderableType:
+    """One run, the runs of one drill, or several drills."""
+    match results:
+        case Report():
+            return report(results)
+        case Series():
+            return series(results)
+        case Suite():
+            return suite(results)
+
+
+def report(drill: Report) -> RenderableType:
+    """Timeline, sparkline, figures, verdict."""
+    return Group(
+        _timeline(drill), Text(), *_chart(drill), _figures(drill), _verdict(drill), Text(shortened(drill.note), "dim")
+    )
+
+
+def series(runs: Series) -> RenderableType:
+    """A row for each drill, then p50, p95 and max of each figure, and the worst verdict."""
+    table = FittedTable(
+        [
+            Column("Drill", numeric=True),
+            Column("Primary", drop_order=3),
+            Column("Verdict"),
+            Column("Write outage", numeric=True),
+            Column("Read outage", numeric=True, drop_order=2),
+            Column("Redundancy", numeric=True, drop_order=1),
+            Column("Lost", numeric=True),
+        ]
+    )
+    for number, report in enumerate(runs.reports, 1):
+        measured, primaries = report.measured, f"{report.old_primary} → {report.new_primary or 'none'}"
+        figures = [seconds(getattr(measured, figure)) for figure in FIGURES]
+        table.add_row(str(number), Text(primaries), _word(report.verdict.word), *figures, str(len(measured.lost)))
+    table.add_row(*([""] * 7))
+    spreads = [runs.spread(figure) for figure in FIGURES]
+    for name in ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max"):
+        table.add_row(name, "", "", *(seconds(getattr(spread, name)) for spread in spreads), "")
+    table.add_row("sum", "", "", "", "", "", str(runs.lost))
+    count = f"  {len(runs.reports)} of {runs.wanted} drills"
+    stopped = f"; stopped: {runs.stopped}" if runs.stopped else ""
+    return Group(table, *_reasons(runs.reports), Text.assemble(_word(runs.worst, upper=True), count, stopped))
+
+
+def _reasons(reports: Sequence[Report]) -> list[Text]:
+    """Why runs did not pass."""
+    return [
+        Text.assemble((f"{report.fault}: ", "bold"), shortened("; ".join(report.verdict.reasons)))
+        for report in reports
+        if report.verdict.reasons
+    ]
+
+
+def suite(runs: Suite) -> RenderableType:
+    """A row for each drill, the reasons of those that did not pass, and the worst verdict."""
+    drop = {"Passed": 3, "Longest gap": 4, "Read outage": 2, "Redundancy": 1}
+    columns = [Column(name, numeric=place > 1, drop_order=drop.get(name, 0)) for place, name in enumerate(HEADINGS)]
+    table = FittedTable(columns)
+    for row in map(summary.row, runs.series):
+        verdict = _word(Result(row.verdict)) if row.verdict in list(Result) else Text(row.verdict, "dim")
+        table.add_row(row.name, verdict, *row.cells)
+    reasons = _reasons(runs.reports)
+    reasons += [
+        Text(f"not possible here: {name} ({shortened(reason)})", "dim") for name, reason in runs.unavailable.items()
+    ]
+    stopped = f"  stopped: {runs.stopped}" if runs.stopped else ""
+    if any(len(each.reports) > 1 for each in runs.series):
+        reasons.insert(0, Text("of several runs: the median and the worst", "dim"))
+    return Group(table, *reasons, Text.assemble(_word(runs.worst, upper=True), stopped))
+
+
+def history(reports: Sequence[Report]) -> FittedTable:
+    """Past drills. The id is never cut: it is copied into haop drill show."""
+    pages = any(report.application for report in reports)
+    failed = [Column("Page outage", numeric=True, drop_order=2)] if pages else []
+    table = FittedTable(
+        [
+            Column("Id"),
+            Column("When", drop_order=1),
+            Column("Fault", drop_order=3),
+            Column("Verdict"),
+            Column("Write outage", numeric=True),
+            *failed,
+            Column("Lost", numeric=True),
+        ]
+    )
+    for report in reports:
+        measured = report.measured
+        table.add_row(
+            Text(report.id),
+            f"{report.at.astimezone():%Y-%m-%d %H:%M:%S}",
+            Text(f"{report.fault} {report.old_primary}"),
+            _word(report.verdict.word),
+            seconds(measured.write_recovery_seconds),
+            *([_pages_failed(report.application)] if pages else []),
+            f"{len(measured.lost)} of {measured.acknowledged_writes:,}",
+        )
+    return table
+
+
+def rows(found: Sequence[AnomalousRow]) -> RenderableType:
+    """Rows that are not as they should be; columns without any entry are left out."""
+    columns = {
+        "Client": [row.client or "" for row in found],
+        "Ended": ["" if row.seconds is None else f"{row.seconds:+.3f} s" for row in found],
+        "Node": [row.node or "" for row in found],
+        "LSN": [row.lsn or "" for row in found],
+        "WAL in .haop/salvage": [row.kept or "" for row in found],
+    }
+    shown = {name: cells for name, cells in columns.items() if any(cells)}
+    drop = {"WAL in .haop/salvage": 1, "Client": 2, "Ended": 3}
+    others = [Column(name, numeric=name == "Ended", drop_order=drop.get(name, 0)) for name in shown]
+    table = FittedTable([Column("Row", numeric=True), Column("What"), *others])
+    for place, row in enumerate(found):
+        table.add_row(str(row.id), row.kind, *(Text(cells[place]) for cells in shown.values()))
+    kinds = dict.fromkeys(row.kind for row in found)
+    return Group(table, *(Text(f"{kind}: {MEANINGS[kind]}", "dim") for kind in kinds))
+
+
+def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
+    """The drills, and why one is not available."""
+    table = FittedTable(
+        [
+            Column("Drill"),
+            Column("Effect", wraps=True),
+            Column("Simulates", wraps=True, drop_order=2),
+            Column("Expected", wraps=True, drop_order=1),
+        ]
+    )
+    for name, reason in reasons.items():
+        drill, style = drills()[name], "dim" if reason else ""
+        effect = Text.assemble((drill.does, style), (f"\nnot available: {reason}", "yellow") if reason else "")
+        table.add_row(Text(name, style or "bold"), effect, Text(drill.rehearses, style), Text(drill.expects, style))
+    return Group(table, Text("run one: haop drill run NAME; all: haop drill suite", "dim"))
+
+
+def _word(word: Result, *, upper: bool = False) -> Text:
+    return Text(word.upper() if upper else word, _VERDICTS[word])
+
+
+def _timeline(drill: Report) -> Text:
+    lines = []
+    for at, event, node, source in drill.events:
+        said = f"  ({source})" if source else ""
+        lines.append(
+            Text.assemble(
+                (f"{at:+8.2f} s  ", "dim"), (f"{shortened(node or ''):6}", "bold"), shortened(event), (said, "dim")
+            )
+        )
+    return Text("\n").join(lines)
+
+
+def _chart(drill: Report) -> tuple[Text, Text, Text]:
+    start, end = drill.bucket_span
+    bars = sparkline(drill.buckets)
+    fault = min(max(0, int(-start / ((end - start) or 1) * len(bars))), len(bars))
+    target = next((event.node for event in drill.events if event.event == drill.fault), None)
+    width, label = (end - start) / len(bars), f"{drill.fault} {target or drill.old_primary}"
+    arrow = f"{'':{fault}}↑ {label}" if fault < len(bars) / 2 else f"{label} ↑".rjust(fault + 1)
+    return (
+        Text.assemble("acknowledged writes  ", (f"(each bar: {width * 1000:.0f} ms)", "dim")),
+        Text.assemble((bars[:fault], "green"), (bars[fault:], "cyan")),
+        Text(arrow, "dim"),
+    )
+
+
+def _figures(drill: Report) -> Table:
+    table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
+    table.add_column("Measured")
+    table.add_column("Figure", justify="right")
+    table.add_column("Objective", justify="right", no_wrap=True)
+    for figure in summary.figures(drill):
+        table.add_row(*figure)
+    return table
+
+
+def _pages_failed(pages: Application | None) -> str:
+    """How long write pages failed; read pages if the drill requested no write page."""
+    if pages is None:
+        return ""
+    return seconds(pages.write_recovery_seconds if pages.writes else pages.read_recovery_seconds)
+
+
+def _verdict(drill: Report) -> Text:
+    settings = drill.settings
+    line = Text.assemble(
+        (drill.verdict.word.upper(), _VERDICTS[drill.verdict.word]),
+        f"  {drill.fault}{'' if drill.new_primary else ':'} {summary.outcome(drill)}",
+        f" · PostgreSQL {settings['postgres']}, {settings['engine']}, {settings['runtime']}, {settings['durability']}",
+    )
+    for reason in drill.verdict.reasons:
+        line.append(f"\n  {shortened(reason)}", "red")
+    if drill.application and drill.application.cause:
+        line.append(f"\n  the application recovered later than its database: {drill.application.cause}", "yellow")
+    return line

@@ -1,0 +1,209 @@
+"""The cluster's status and findings, as rich draws them or as JSON. Pure."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
+from typing import Any
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from haop.cli.output.fitted_table import Column, FittedTable
+from haop.model.config.spec import ClusterSpec
+from haop.model.finding import Finding, Severity
+from haop.model.health import Health, short
+from haop.model.server import Role, version
+from haop.model.service import State
+from haop.model.status import NodeStatus, Reachable
+from haop.model.text import elapsed, one_line, seconds, size
+from haop.operations.status import Assessment
+
+STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
+HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}
+NODE_COLOURS = (
+    "cyan",
+    "magenta",
+    "green",
+    "blue",
+    "yellow",
+    "bright_red",
+    "bright_cyan",
+    "bright_magenta",
+    "white",
+)
+
+
+def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
+    """The cluster line, the table of nodes, the other services, the findings."""
+    addons = _addons(spec, assessment)
+    return Group(
+        _cluster_line(spec, assessment), _nodes(spec, assessment), *addons, *map(_finding, assessment.findings)
+    )
+
+
+def _finding(finding: Finding) -> Text:
+    """A finding and its hint, in two lines."""
+    text = Text.assemble((f"{finding.severity}: ", STYLES[finding.severity]), one_line(finding.message))
+    if finding.hint:
+        text.append(f"\n  hint: {one_line(finding.hint)}", "dim")
+    return text
+
+
+def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]:
+    """`haop status --json`: raw numbers; absent where unknown."""
+    observed = assessment.status
+    return {
+        "schema": "haop.status/1",
+        "cluster": spec.name,
+        "health": str(assessment.health),
+        "at": observed.at.isoformat(timespec="milliseconds"),
+        "runtime": spec.runtime,
+        "engine": spec.engine,
+        "durability": str(spec.durability),
+        "primary": observed.primary.name if observed.primary else None,
+        "primary_since": observed.primary.server.primary_since if observed.primary else None,
+        "addons": [
+            {
+                "name": name,
+                "port": spec.sidecars[name].port,
+                "service": str(addon.state),
+                "image": addon.image,
+                "remark": addon.remark,
+            }
+            for name, addon in assessment.addons.items()
+        ],
+        "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
+        "findings": findings_document(assessment.findings),
+    }
+
+
+def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
+    observed, word = assessment.status, assessment.health
+    verb = " is " if word in HEALTH_STYLES else " has "
+    line = Text.assemble(
+        (spec.name, "bold"),
+        verb,
+        (str(word), HEALTH_STYLES.get(word, "bold red")),
+        " · ",
+        f"PostgreSQL {_version(assessment, spec)} · {spec.engine} · {spec.runtime} · {spec.durability}",
+    )
+    if primary := observed.primary:
+        since = primary.server.primary_since
+        line.append(f" · primary {primary.name}" + (f" for {elapsed(since, observed.at)}" if since else ""))
+    return line
+
+
+def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
+    """The findings as JSON, the same in status, check, doctor and guard status."""
+    return [asdict(finding) for finding in findings]
+
+
+def _addons(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
+    """The services besides the nodes, and the images."""
+    for name, service in assessment.addons.items():
+        port = spec.sidecars[name].port
+        where = f" on 127.0.0.1:{port}" if port and service.state is State.RUNNING else ""
+        style = "green" if service.state is State.RUNNING and not service.remark else "red"
+        yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
+    services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.addons)
+    if images := dict.fromkeys(short(service.image) for service in services.values() if service.image):
+        yield Text(f"images: {' · '.join(images)}", "dim")
+
+
+def _version(assessment: Assessment, spec: ClusterSpec) -> str:
+    return next((version(node.server.version_num) for node in assessment.status.reachable), str(spec.postgres))
+
+
+def _nodes(spec: ClusterSpec, assessment: Assessment) -> FittedTable:
+    table = FittedTable(
+        [
+            Column("Node"),
+            Column("Endpoint"),
+            Column("Role"),
+            Column("State"),
+            Column("TL", numeric=True, drop_order=3),
+            Column("LSN", numeric=True, drop_order=1),
+            Column("Lag", numeric=True, drop_order=5),
+            Column("Sync", drop_order=4),
+            Column("Slot", numeric=True, drop_order=2),
+        ]
+    )
+    for index, node in enumerate(assessment.status.nodes):
+        table.add_row(Text(node.name, NODE_COLOURS[index]), str(node.endpoint), *_row(spec, assessment, node))
+    return table
+
+
+def _row(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> tuple[Text | str, ...]:
+    observed = assessment.status
+    if not isinstance(node, Reachable):
+        return "–", Text(_state(assessment, node), "red"), "–", "–", "–", "–", _slot(spec, assessment, node)
+    server, sender = node.server, observed.sender(node.name)
+    state = _state(assessment, node)
+    lag = "–"
+    if server.role is Role.STANDBY:
+        lag = f"{size(observed.lag_bytes(node))}, {seconds(server.lag_seconds)}"
+    sync = sender.sync_state if sender else "–"
+    style = "green" if state in {"running", "streaming"} else "red"
+    role = Text(str(server.role), "bold" if server.role is Role.PRIMARY else "")
+    return (
+        role,
+        Text(state, style),
+        str(server.timeline),
+        str(server.lsn),
+        lag,
+        sync,
+        _slot(spec, assessment, node),
+    )
+
+
+def _state(assessment: Assessment, node: NodeStatus) -> str:
+    if node.service.intruder:
+        return "fence broken"
+    if isinstance(node, Reachable):
+        if node.server.role is Role.PRIMARY:
+            return "running"
+        return "streaming" if assessment.status.streams(node.name) else "not streaming"
+    if node.service.fenced:
+        return "fenced"
+    return "unreachable" if node.service.state is State.RUNNING else str(node.service.state)
+
+
+def _slot(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> str:
+    slot = assessment.status.slot(spec.node(node.name).slot)
+    if not slot:
+        return "–"
+    state = "active" if slot.active else "lost" if slot.wal_status == "lost" else "inactive"
+    return f"{state} {size(slot.retained_bytes)}"
+
+
+def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> dict[str, Any]:
+    observed = assessment.status
+    slot, sender = observed.slot(spec.node(node.name).slot), observed.sender(node.name)
+    document: dict[str, Any] = {
+        "name": node.name,
+        "host": node.endpoint.host,
+        "port": node.endpoint.port,
+        "service": str(node.service.state),
+        "fenced": node.service.fenced,
+        "intruder": node.service.intruder,
+        "image": node.service.image,
+        "state": _state(assessment, node),
+        "reachable": isinstance(node, Reachable),
+        "sync_state": sender.sync_state if sender else None,
+        "slot": asdict(slot) if slot else None,
+    }
+    if not isinstance(node, Reachable):
+        return {**document, "role": None, "reason": node.reason}
+    server = node.server
+    return {
+        **document,
+        "role": str(server.role),
+        "timeline": server.timeline,
+        "lsn": str(server.lsn),
+        "lag_bytes": observed.lag_bytes(node),
+        "lag_seconds": server.lag_seconds,
+        "version": version(server.version_num),
+        "checksums": server.checksums,
+        "tls": server.tls,
+        "system_identifier": server.system_identifier,
+        "started_at": server.started_at.isoformat(timespec="milliseconds"),
+    }

@@ -1,0 +1,106 @@
+"""Drills for a cluster over several hosts: a machine or members of etcd fail."""
+
+from haop.cluster import Cluster
+from haop.drills.catalogue.base import Drill
+from haop.drills.ledger import Source
+from haop.drills.stage import Stage
+from haop.model.service import State
+from haop.runtimes.base import Machines
+
+_SECONDS = 10.0
+
+
+class HostDown(Drill):
+    """Its network goes silent first, so that nobody is told that a connection has ended: as without power."""
+
+    name = "host-down"
+    does = "kills everything on the primary's host, its member of etcd too, and cuts its network, at most for 60 s"
+    rehearses = "a power cut or a crash of one of several machines"
+    expects = "a standby on another host takes over, with all acknowledged writes"
+    fails_over = True
+    hangs = True
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """It needs hosts that can fail alone."""
+        if isinstance(cluster.runtime, Machines):
+            return cluster.runtime.shared
+        return "all nodes are on one machine: power-cut is the drill for that"
+
+    def inject(self, stage: Stage) -> None:
+        """Switch it off."""
+        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
+        stage.cluster.runtime.power_off(stage.target)
+
+    def undo(self, stage: Stage) -> None:
+        """Switch it on."""
+        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
+        stage.cluster.runtime.mend()
+
+
+HOSTD = HostDown()
+
+
+class EtcdMember(Drill):
+    """The others are a majority."""
+
+    name = "etcd-member"
+    does = "kills one member of etcd, and starts it after 10 s"
+    rehearses = "a crash or an update of etcd"
+    expects = "clients notice nothing"
+    variant = True
+    keeps_standbys = True
+    witnesses = (Source.RUNTIME,)
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """It needs others that go on."""
+        if not (members := cluster.project.spec.voters):
+            return "this cluster has no etcd"
+        return "etcd has one member; etcd-majority is the drill for that" if len(members) == 1 else None
+
+    def killed(self, cluster: Cluster) -> tuple[str, ...]:
+        """The members that it kills."""
+        return cluster.project.spec.voters[:1]
+
+    def inject(self, stage: Stage) -> None:
+        """Kill them."""
+        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
+        stage.cluster.runtime.interrupt(self.killed(stage.cluster))
+
+    def proof(self, stage: Stage) -> str | None:
+        """Whether they have ended."""
+        names = self.killed(stage.cluster)
+        ended = all(stage.cluster.runtime.state(name).state is State.STOPPED for name in names)
+        return f"goes on without {' and '.join(names)}" if ended else None
+
+    def react(self, stage: Stage) -> None:
+        """Nobody needs to react."""
+        stage.hold(_SECONDS)
+
+    def undo(self, stage: Stage) -> None:
+        """Start them."""
+        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
+        stage.cluster.runtime.mend()
+
+
+ETCDM = EtcdMember()
+
+
+class EtcdMajority(EtcdMember):
+    """Patroni cannot elect anybody now; the primary asks the other nodes instead, and stays."""
+
+    name = "etcd-majority"
+    does = "kills most members of etcd, and starts them after 10 s"
+    rehearses = "an outage of etcd"
+    expects = "the primary stays primary, because all nodes still see it (failsafe mode); clients notice nothing"
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """It needs etcd."""
+        return None if cluster.project.spec.places else "this cluster has no etcd"
+
+    def killed(self, cluster: Cluster) -> tuple[str, ...]:
+        """More than half of the members."""
+        members = cluster.project.spec.voters
+        return members[: len(members) // 2 + 1]
+
+
+ETCDQ = EtcdMajority()

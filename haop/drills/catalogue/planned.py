@@ -1,0 +1,79 @@
+"""Drills without a failure: planned changes, and the null drill that measures the machine itself."""
+
+from haop.drills.catalogue.base import Drill
+from haop.drills.ledger import Source
+from haop.drills.stage import Stage
+from haop.operations import planned_stop
+from haop.project import guard_hold
+from haop.system.progress import UNSEEN
+
+
+class Nothing(Drill):
+    """The same clients, and no fault."""
+
+    name = "null"
+    does = "breaks nothing"
+    rehearses = "an ordinary moment: the noise of this machine, to compare the other drills with"
+    expects = "no gap longer than a few hundredths of a second"
+    keeps_standbys = True
+    witnesses = ()
+
+    def inject(self, stage: Stage) -> None:
+        """Nothing."""
+
+    def react(self, stage: Stage) -> None:
+        """Watch."""
+        stage.hold(5)
+
+
+NULLD = Nothing()
+
+
+class Switchover(Drill):
+    """What `haop switchover` does."""
+
+    name = "switchover"
+    does = "moves the primary role to a standby; the old primary becomes its standby"
+    rehearses = "maintenance of the primary's machine"
+    expects = "writes fail for less than a second, and none is lost"
+    moves_primary = True
+    witnesses = (Source.OBSERVER,)
+
+    def inject(self, stage: Stage) -> None:
+        """Nothing is broken."""
+
+    def react(self, stage: Stage) -> None:
+        """Switch over; the guard is idle meanwhile."""
+        with (
+            guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
+            planned_stop.waiting_clients(stage.cluster, stage.note) as note,
+        ):
+            stage.cluster.engine.switchover(None).run(UNSEEN, note)
+
+
+SWITCHD = Switchover()
+
+
+class RollingRestart(Drill):
+    """What `haop restart --rolling` does."""
+
+    name = "rolling-restart"
+    does = "restarts the standbys, switches over, and restarts the old primary"
+    rehearses = "a minor update, a setting that needs a restart"
+    expects = "writes fail only during the switchover, for less than a second"
+    moves_primary = True
+    witnesses = (Source.OBSERVER,)
+
+    def inject(self, stage: Stage) -> None:
+        """Nothing is broken."""
+
+    def react(self, stage: Stage) -> None:
+        """Restart; the guard is idle meanwhile."""
+        with (
+            guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
+            planned_stop.waiting_clients(stage.cluster) as note,
+        ):
+            stage.cluster.engine.restart(UNSEEN, rolling=True, note=note)
+
+
+ROLLD = RollingRestart()

@@ -1,0 +1,281 @@
+"""Drills that kill, stop or freeze processes."""
+
+import signal
+
+from haop.cluster import Cluster
+from haop.drills import queries
+from haop.drills.catalogue.base import Drill
+from haop.drills.ledger import Source
+from haop.drills.stage import Stage
+from haop.endpoint.config import PrimaryEndpoint
+from haop.guard import process
+from haop.model.service import State
+from haop.project import guard_hold
+from haop.runtimes.base import Unattended
+from haop.system import pids
+from haop.system.waiting import wait_until
+
+_ALONE_SECONDS = 1.0
+
+_NAME = PrimaryEndpoint.name
+
+
+class Kill(Drill):
+    """SIGKILL for every process of the primary."""
+
+    name = "kill"
+    does = "kills all processes of the primary (SIGKILL)"
+    rehearses = "a crash, an out-of-memory kill, a power cut of one machine"
+    expects = "a standby takes over, with all acknowledged writes"
+    fails_over = True
+
+    def inject(self, stage: Stage) -> None:
+        """Kill it."""
+        stage.cluster.runtime.kill(stage.target)
+
+
+KILL = Kill()
+
+
+class Stop(Drill):
+    """PostgreSQL's fast shutdown."""
+
+    name = "stop"
+    does = "shuts the primary down cleanly"
+    rehearses = "an update, `systemctl stop`, an operator's mistake"
+    expects = "a standby takes over; it has received the last WAL"
+    fails_over = True
+
+    def inject(self, stage: Stage) -> None:
+        """Stop it."""
+        stage.cluster.runtime.stop(stage.target)
+
+
+STOP = Stop()
+
+
+class Crash(Drill):
+    """A container whose first process ends is started again by Docker, unless the guard is quicker."""
+
+    name = "crash"
+    does = "ends the primary's server from within its container; Docker's restart policy restarts it"
+    rehearses = "a crash of PostgreSQL itself"
+    expects = "one primary: the guard is quicker than Docker; without a guard, the old one is back after some seconds"
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """Processes have no restart policy."""
+        if isinstance(cluster.runtime, Unattended):
+            return None
+        return f"the {cluster.project.spec.runtime} runtime has no restart policy"
+
+    def inject(self, stage: Stage) -> None:
+        """End it."""
+        end = queries.end_patroni if stage.cluster.engine.promotes_itself else queries.end_server
+        end(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
+
+    def react(self, stage: Stage) -> None:
+        """Whoever is quicker."""
+        stage.bring_up()
+
+
+CRASH = Crash()
+
+
+class Pause(Drill):
+    """Its processes are frozen, and continue later."""
+
+    name = "pause"
+    does = "freezes the primary's processes: connections stay open, and nothing answers"
+    rehearses = "a hang: a stalled disk, a swapping machine"
+    expects = "a standby takes over once the hang is noticed; the old primary accepts no write when it continues"
+    fails_over = True
+    hangs = True
+    freezes = True
+
+    def inject(self, stage: Stage) -> None:
+        """Freeze them."""
+        stage.cluster.runtime.pause(stage.target)
+
+    def undo(self, stage: Stage) -> None:
+        """Let them continue: a primary that was not fenced would accept writes now."""
+        stage.cluster.runtime.resume(stage.target)
+        stage.hold(0.5)
+
+
+PAUSE = Pause()
+
+
+class OutOfMemory(Drill):
+    """PostgreSQL then ends all sessions, and recovers in place: one of them may have damaged the shared memory."""
+
+    name = "out-of-memory"
+    does = "kills one session of the primary (SIGKILL), as the kernel does when memory runs out"
+    rehearses = "a query that takes all memory"
+    expects = (
+        "PostgreSQL ends all sessions and restarts by itself; no standby is promoted before the third time in a minute"
+    )
+    witnesses = (Source.OBSERVER,)
+
+    def inject(self, stage: Stage) -> None:
+        """Kill one of haop's own."""
+        queries.kill_session(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
+
+
+OOM = OutOfMemory()
+
+
+class PowerCut(Drill):
+    """SIGKILL for every process of every node."""
+
+    name = "power-cut"
+    does = "kills all nodes at once (SIGKILL), then starts them"
+    rehearses = "a power cut or a crash of the machine that all nodes run on"
+    expects = "one primary is back, the old one or a standby with all of its WAL; no acknowledged write is lost"
+    ends_all = True
+
+    def inject(self, stage: Stage) -> None:
+        """Kill them, the primary first."""
+        names = {node.name for node in stage.cluster.project.spec.nodes}
+        for name in (stage.target, *sorted(names - {stage.target})):
+            stage.cluster.runtime.kill(name)
+
+    def react(self, stage: Stage) -> None:
+        """Start them."""
+        stage.bring_up()
+
+
+POWER = PowerCut()
+
+
+class Standby(Drill):
+    """SIGKILL for every process of one standby."""
+
+    name = "standby"
+    does = "kills all processes of a standby (SIGKILL), then starts it"
+    rehearses = "a crash, or an update, of the machine that nobody writes to"
+    expects = (
+        "it is restarted; clients notice nothing, but with durability sync and no other standby writes wait for it"
+    )
+    on_standby = True
+
+    def inject(self, stage: Stage) -> None:
+        """Kill it."""
+        stage.cluster.runtime.kill(stage.target)
+
+    def react(self, stage: Stage) -> None:
+        """Start it, or wait until the guard has: nobody else ends the wait of a synchronous primary without standby."""
+        stage.hold(_ALONE_SECONDS)
+        stage.bring_up()
+
+
+STANDBY = Standby()
+
+
+class StartedByHand(Drill):
+    """Two are in a hurry: the operator and the guard."""
+
+    name = "started-by-hand"
+    does = "kills the primary, and starts it again at once, as an operator would"
+    rehearses = "`docker start` in a hurry, a restart policy, a second administrator"
+    expects = "one primary, old or new; never two, and no write is lost"
+
+    def inject(self, stage: Stage) -> None:
+        """Kill it."""
+        stage.cluster.runtime.kill(stage.target)
+
+    def react(self, stage: Stage) -> None:
+        """Start it. What is fenced refuses to start as primary."""
+        stage.cluster.runtime.start(stage.cluster.services()[stage.target])
+        stage.note("started by hand", stage.target)
+        stage.bring_up()
+
+
+BYHAND = StartedByHand()
+
+
+class GuardKilled(Drill):
+    """The primary is fenced, and no standby is promoted yet."""
+
+    name = "guard-killed"
+    does = "kills the primary, then the guard as soon as it has fenced the primary; starts the guard again after 2 s"
+    rehearses = "an out-of-memory kill that takes the guard, too"
+    expects = "the next guard completes the failover, and no write is lost"
+    fails_over = True
+    predictable = False
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """It needs a guard."""
+        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        return None if watched else "no guard is running, or it is paused"
+
+    def inject(self, stage: Stage) -> None:
+        """Kill the primary. The promotion would follow the fence within milliseconds, so the guard is made to wait."""
+        stage.until_undone.enter_context(guard_hold.hold_promotion(stage.cluster.project))
+        stage.cluster.runtime.kill(stage.target)
+
+    def react(self, stage: Stage) -> None:
+        """Kill the guard; start another one, as systemd would."""
+        runtime, project = stage.cluster.runtime, stage.cluster.project
+        guard = process.running_guard(project)
+        wait_until(
+            lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
+        )
+        if guard:
+            pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
+            stage.note("guard killed", stage.target)
+        stage.until_undone.close()  # the next guard does not wait
+        if not guard or stage.promotion():  # a guard that an older haop has started does not wait
+            stage.doubt("the guard had already promoted a standby when it was killed")
+        stage.hold(2)
+        self.undo(stage)
+        stage.note("guard started again", stage.target)
+        stage.take_over()
+
+    def undo(self, stage: Stage) -> None:
+        """Start a guard: without one nobody would complete the failover."""
+        process.ensure(stage.cluster.project)
+
+
+GUARDK = GuardKilled()
+
+
+class EndpointKilled(Drill):
+    """Every node is well, and no application that knows one host can write."""
+
+    name = "endpoint-killed"
+    does = "kills the endpoint, through which the clients write"
+    rehearses = "a crash of HAProxy, an out-of-memory kill"
+    expects = "the guard starts it again; no standby is promoted, and nothing is lost"
+    keeps_standbys = True
+    through_endpoint = True
+    witnesses = (Source.RUNTIME,)
+
+    def obstacle(self, cluster: Cluster) -> str | None:
+        """It needs an endpoint on this machine, and a guard."""
+        if _NAME not in cluster.project.spec.sidecars:
+            return "this machine has no endpoint"
+        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        return None if watched else "no guard is running, or it is paused"
+
+    def inject(self, stage: Stage) -> None:
+        """The guard waits until the runtime has confirmed it."""
+        stage.until_undone.enter_context(guard_hold.hold(stage.cluster.project, "drill"))
+        stage.strike()
+        stage.cluster.runtime.kill(_NAME)
+
+    def proof(self, stage: Stage) -> str | None:
+        """Of the endpoint, not of a node."""
+        return None if stage.cluster.runtime.state(_NAME).state is State.RUNNING else "has lost its endpoint"
+
+    def react(self, stage: Stage) -> None:
+        """Wait for the guard."""
+        stage.until_undone.close()
+        stage.hold(0.1)  # answers that were on their way
+        stage.await_writes("the guard to start the endpoint")
+
+    def undo(self, stage: Stage) -> None:
+        """If the guard has not."""
+        stage.cluster.runtime.start(stage.cluster.services()[_NAME])
+
+
+ENDK = EndpointKilled()
