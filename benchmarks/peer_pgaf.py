@@ -99,7 +99,7 @@ class PgafSide(Peer):
         """Stop its pg_autoctl, as a service manager does; that stops PostgreSQL."""
         self.end_agent(node)
 
-    def bring_back(self, node: str, primary: str) -> None:  # noqa: ARG002 - it asks its monitor
+    def bring_back(self, node: str, primary: str) -> None:
         """Start its pg_autoctl again, unless it runs."""
         if self.agents[node].poll() is not None:
             self.start(node)

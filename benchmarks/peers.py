@@ -41,7 +41,7 @@ class PatroniSide(Peer):
         """Stop its Patroni, as a service manager does; that stops PostgreSQL."""
         self.end_agent(node)
 
-    def bring_back(self, node: str, primary: str) -> None:  # noqa: ARG002 - it asks etcd
+    def bring_back(self, node: str, primary: str) -> None:
         """Start its Patroni again, unless it runs."""
         if self.agents[node].poll() is not None:
             self.agents[node] = self._peer.start(node)

@@ -70,7 +70,7 @@ class Side(ABC):
         """SIGSTOP to every process of the node; who got it."""
         return _signal_all(self, node, signal.SIGSTOP)
 
-    def resume(self, node: str, hung: list[psutil.Process]) -> None:  # noqa: ARG002 - other sides resume by name
+    def resume(self, node: str, hung: list[psutil.Process]) -> None:
         """Let them go on, those of them that still live."""
         for process in hung:
             with suppress(psutil.NoSuchProcess):
@@ -88,7 +88,7 @@ class Side(ABC):
         """Whether all of the side's own processes are ready for the next fault, once a standby streams."""
         return True
 
-    def account(self, since: float) -> Mapping[str, float]:  # noqa: ARG002 - the peers have no audit trail
+    def account(self, since: float) -> Mapping[str, float]:
         """Who promoted since that wall-clock time, and where the time went: seconds of each phase.
 
         Raises:

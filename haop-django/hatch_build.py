@@ -11,7 +11,7 @@ PARTS = ("__init__.py", "py.typed", "model", "django")
 class KitFiles(BuildHookInterface):
     """Adds the same files to the sdist and to the wheel."""
 
-    def initialize(self, version: str, build_data: dict[str, Any]) -> None:  # noqa: ARG002 - hatchling's signature
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Name each part with its place in the archive."""
         root = Path(self.root)
         package = root / "haop" if (root / "PKG-INFO").exists() else root.parent / "haop"

@@ -1,20 +1,36 @@
-"""The kinds of sidecars, in the order in which they start."""
+"""The list of features: the only place where the core names them.
 
-from haop.backup.config import Archive, Offsite
-from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint
+A feature is a package. The core imports these of its modules, if they exist, and only when it needs them:
+
+- `config.py`, with `SIDECARS`: its tables of `haop.toml` and their services (`haop.model.config.sidecar.Sidecar`).
+- `feature.py`, with `FEATURE`: what it adds to commands (`haop.cluster.feature.Feature`).
+- `watcher.py`, with `settings()`: what it adds to the watcher of each host.
+"""
+
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType
+
 from haop.model.config.sidecar import Sidecar
-from haop.monitoring.config import Monitoring
-from haop.pooler.config import Pooler
-from haop.web.config import Redis, Web
 
-KINDS: list[type[Sidecar]] = [Archive, Offsite, PrimaryEndpoint, ReplicaEndpoint, Pooler, Redis, Web, Monitoring]
+# Sidecars start, and hooks run, in this order.
+FEATURES = ["haop.guard", "haop.drills", "haop.backup", "haop.endpoint", "haop.pooler", "haop.web", "haop.monitoring"]
+
+
+def modules(name: str) -> list[ModuleType]:
+    """The module with that name of each feature that has one."""
+    return [import_module(f"{feature}.{name}") for feature in FEATURES if find_spec(f"{feature}.{name}")]
+
+
+def sidecar_kinds() -> list[type[Sidecar]]:
+    """All kinds of sidecars, whether `haop.toml` enables them or not."""
+    return [kind for module in modules("config") for kind in module.SIDECARS]
 
 
 def sidecar_names() -> frozenset[str]:
-    """The names of all sidecars, whether `haop.toml` enables them or not."""
-    return frozenset(kind.name for kind in KINDS)
+    return frozenset(kind.name for kind in sidecar_kinds())
 
 
 def sidecars_with_data() -> frozenset[str]:
     """The names of the sidecars that have a volume."""
-    return frozenset(kind.name for kind in KINDS if kind.keeps_data)
+    return frozenset(kind.name for kind in sidecar_kinds() if kind.keeps_data)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from haop.backup.config import Archive, Offsite
 from haop.cluster import Cluster
-from haop.endpoint.config import endpoints
+from haop.endpoint.config import SIDECARS as ENDPOINTS
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.monitoring.config import Monitoring
@@ -41,7 +41,8 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 durability=durability,
                 parameters={},
                 nodes=(NodeSpec("db1", 5432, adopted if runtime == "compose" else None), NodeSpec("db2", 5433)),
-                sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes} | endpoints(ProxySpec()),
+                sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes}
+                | {kind.name: kind.of(ProxySpec()) for kind in ENDPOINTS},
             )
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project

@@ -105,7 +105,7 @@ def _create(cluster: Cluster, progress: Progress) -> None:
 
 
 def _set_up_roles(cluster: Cluster, begun: Record, docker: Foreign, old: OldContainer, given: Sequence[str]) -> None:
-    own, server = cluster.secrets, docker.ask(old, query("adopt"))
+    own, server = cluster.secrets, docker.ask(old, query("adoption/adopt"))
     known = plan.known_passwords(old, server, given)
     md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
     changes = {name: (False, known[name]) for name in md5}

@@ -60,7 +60,7 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
         if (folder / CONFIG).exists():
             return folder, _begun(folder, old)
         _refuse(old, problems.of_container(old))
-        server = docker.ask(old, query("adopt"))
+        server = docker.ask(old, query("adoption/adopt"))
     check_version()
     config = _config(old) if in_place else {}
     known = known_passwords(old, server, wishes.passwords)

@@ -122,7 +122,7 @@ def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
     def answering() -> tuple[OldContainer, OldServer] | None:
         with suppress(HaopError):
             old = docker.find(lines.service, Path(lines.project.folder)) if lines else docker.find(begun.id)
-            return old, docker.ask(old, query("adopt"))
+            return old, docker.ask(old, query("adoption/adopt"))
         return None
 
     return wait_until(

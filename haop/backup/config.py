@@ -1,7 +1,7 @@
 """The tables `[backup]` and `[offsite]` of `haop.toml`, and the services that they become."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
@@ -87,6 +87,10 @@ class Archive(Sidecar):
         if wrong := next((time for time in made.times if not _TIME.fullmatch(time)), None):
             raise SpecError(table.key("times"), f"expected times of the day in UTC, such as 03:00, not {wrong!r}")
         return made
+
+    @property
+    def template_values(self) -> Mapping[str, object]:
+        return {"ambiguous_keep": self.ambiguous_keep}
 
     @property
     def wal(self) -> PurePosixPath:
@@ -225,3 +229,6 @@ def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:
     if not keys or not all(keys):
         raise SpecError("offsite.host_key", f"{'expected' if keys else 'missing; expected'} a list of {how}")
     return tuple(key[1] for key in keys if key)
+
+
+SIDECARS = (Archive, Offsite)

@@ -1,15 +1,17 @@
-"""What `haop status` says about backups."""
+"""What backups add to `haop up`, and their findings in `haop status`."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from haop.backup import commands
+from haop.backup import commands, folder
 from haop.backup.config import Archive
+from haop.backup.recovery import discard_unplaced
 from haop.backup.repository import Health
 from haop.cluster import Cluster
+from haop.cluster.feature import Feature
 from haop.errors import HaopError
 from haop.model.config.sections import layout
 from haop.model.finding import Finding, Severity
@@ -17,6 +19,7 @@ from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 _LATE = timedelta(minutes=2)
 _UNCOPIED = timedelta(minutes=15)
@@ -24,36 +27,55 @@ _RIVAL = timedelta(days=1)  # for so long after its last write
 _FULL = 0.05  # of the disk
 
 
-def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """The problems of the repository, if `haop.toml` names one and its service runs."""
-    archive = cluster.project.spec.sidecars.get(Archive.name)
-    if not isinstance(archive, Archive) or cluster.runtime.state(Archive.name).state is not State.RUNNING:
-        return
-    if _shares_disk(cluster, archive.repository):
-        yield Finding(
-            code="backup-disk",
-            severity=Severity.INFO if archive.accept_same_disk else Severity.WARNING,
-            node=Archive.name,
-            message=f"the backups are on the disk of the database: if it fails, both are gone ({archive.repository})",
-            hint=None
-            if archive.accept_same_disk
-            else (
-                "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
-                "accept_same_disk = true under [backup]"
-            ),
+class BackupFeature(Feature):
+    def before_up(self, cluster: Cluster) -> None:
+        folder.check(cluster)
+
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        folder.check_on_host(cluster)
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        discard_unplaced(cluster, progress)
+
+    def warnings(self, cluster: Cluster) -> Iterable[Finding]:
+        return commands.keep_findings(cluster.project.spec)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        """The problems of the repository, if `haop.toml` names one and its service runs."""
+        archive = cluster.project.spec.sidecars.get(Archive.name)
+        if not isinstance(archive, Archive) or cluster.runtime.state(Archive.name).state is not State.RUNNING:
+            return
+        if _shares_disk(cluster, archive.repository):
+            yield Finding(
+                code="backup-disk",
+                severity=Severity.INFO if archive.accept_same_disk else Severity.WARNING,
+                node=Archive.name,
+                message=f"the backups are on the disk of the database: if it fails, both are gone "
+                f"({archive.repository})",
+                hint=None
+                if archive.accept_same_disk
+                else (
+                    "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
+                    "accept_same_disk = true under [backup]"
+                ),
+            )
+        try:
+            found = commands.health(cluster)
+        except HaopError as error:
+            yield Finding(
+                code="backup-unknown",
+                severity=Severity.WARNING,
+                node=Archive.name,
+                message=f"the state of the backups is unknown: {error.message}",
+                hint="haop logs",
+            )
+            return
+        yield from assess(
+            found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times)
         )
-    try:
-        found = commands.health(cluster)
-    except HaopError as error:
-        yield Finding(
-            code="backup-unknown",
-            severity=Severity.WARNING,
-            node=Archive.name,
-            message=f"the state of the backups is unknown: {error.message}",
-            hint="haop logs",
-        )
-        return
-    yield from assess(found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times))
+
+
+FEATURE = BackupFeature()
 
 
 def _shares_disk(cluster: Cluster, repository: str) -> bool:
@@ -166,9 +188,9 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
         )
 
 
-def shares_disk(repository: str, folder: Path) -> bool:
+def shares_disk(repository: str, data: Path) -> bool:
     """Whether two folders are on the same device; False if that cannot be seen."""
     try:
-        return os.stat(repository).st_dev == folder.stat().st_dev  # noqa: PTH116 - a string from haop.toml
+        return os.stat(repository).st_dev == data.stat().st_dev  # noqa: PTH116 - a string from haop.toml
     except OSError:
         return False

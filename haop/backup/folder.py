@@ -63,9 +63,9 @@ def check_on_host(cluster: Cluster) -> None:
     assert isinstance(cluster.runtime, HostsRuntime)
     places = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
     with suppress(HostSilent):
-        if any(cluster.runtime.containers(name).read(name, path) for name, path in places.items()):
+        if any(cluster.runtime.containers(name).files.read(name, path) for name, path in places.items()):
             return
-        if cluster.runtime.containers(Archive.name).read(Archive.name, PurePosixPath(archive.repository, _MARK)):
+        if cluster.runtime.containers(Archive.name).files.read(Archive.name, PurePosixPath(archive.repository, _MARK)):
             raise _of_lost_cluster(archive)
 
 

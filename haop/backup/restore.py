@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from haop.backup import repository
-from haop.backup.choice import Target
+from haop.backup.choice import Target, route
 from haop.backup.config import Archive
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
@@ -16,6 +16,8 @@ from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import State
 from haop.operations import status, up
+from haop.postgres import replication
+from haop.postgres.connection import connected
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.runtimes.base import KeepsData
@@ -161,3 +163,32 @@ def restorable(cluster: Cluster) -> Restorable:
     if not isinstance(cluster.engine, Restorable):
         raise Refused("this engine cannot begin with restored data", hint="restore a table: haop restore --table")
     return cluster.engine
+
+
+def plan_seed(cluster: Cluster) -> str:
+    """What `haop rebuild --from-backup` adds to the plan.
+
+    Raises:
+        Refused: no backup can be restored.
+    """
+    if cluster.project.spec.places:
+        raise Refused("Patroni copies a running node, not a backup", hint="leave out --from-backup")
+    newest = route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
+    return f"the copy is that of backup {newest.id}, and the primary sends only what is newer"
+
+
+def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
+    """Put a recovered backup beside the node's data. If that fails, the node clones the primary; returns why."""
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    # The copy ends with the last commit, and the primary must still have the WAL after that.
+    with connected(primary.endpoint, cluster.accounts.admin) as link:
+        replication.write_token(link, "rebuild")
+    try:
+        recovery = Recovery.of_running(cluster, Target(), progress)
+        with progress.step(f"copy backup {recovery.choice.backup.id} to {node}") as say:
+            for _ in recovery.run(say, "standby", node=node):
+                pass
+    except HaopError as error:
+        return [f"copied the primary, not a backup ({error.message})"]
+    return recovery.warnings

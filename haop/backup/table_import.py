@@ -100,7 +100,7 @@ def give_constructors(link: BoundedConnection, manifest: Manifest) -> None:
     """
     schemas = {"schemas": manifest.schemas}
     with link.transaction():
-        found = link.execute(query("restore/constructors"), schemas).fetchall()
+        found = link.execute(query("backup/constructors"), schemas).fetchall()
         owners = "SELECT oid, proowner FROM pg_proc WHERE oid = ANY (%s::oid[])", [[oid for oid, _ in found]]
         before = set(link.execute(*owners))
         for _, statement in found:
@@ -221,7 +221,7 @@ class _FormerNames:
             with suppress(psycopg.ProgrammingError), self._link.transaction():
                 self._drops += self._create(each)
                 self._missing.remove(each)
-        self._link.execute(query("restore/search_path"), self._path)
+        self._link.execute(query("backup/search_path"), self._path)
 
     def remove(self) -> None:
         """Drop them, and the schemas that were created for them."""

@@ -159,20 +159,18 @@ def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], us
         asked: schemas and tables; None stands for the whole schema.
         user: an object in a schema that this role cannot use is not reused.
     """
-    definitions = query("restore/definitions")
+    definitions = query("backup/definitions")
     found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _FINGERPRINTS_AT_MOST})
     prints, step = [row[0] for row in found], _FINGERPRINTS_AN_ARGUMENT
     wish = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
-    first, *rest = (
-        query(f"restore/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest")
-    )
+    first, *rest = (query(f"backup/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest"))
     script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
     return [json.dumps(wish), script, *(" ".join(prints[at : at + step]) for at in range(0, len(prints), step))]
 
 
 def names(link: BoundedConnection, schemas: Collection[str]) -> Names:
     """All schemas, and what is in these."""
-    found = link.execute(query("restore/names"), {"schemas": list(schemas)})
+    found = link.execute(query("backup/names"), {"schemas": list(schemas)})
     return Names(
         {name for (name,) in link.execute("SELECT nspname FROM pg_namespace")},
         {(kind, schema, name, tuple(map(Argument._make, types))) for kind, schema, name, types in found},

@@ -64,7 +64,7 @@ def listed(connection: BoundedConnection, only: Sequence[TableName] | None = Non
     """The tables that contain rows themselves; `only` limits the list. Raises the driver's errors."""
     named = None if only is None else [table.quoted for table in only]
     with connection.cursor(row_factory=class_row(TableName)) as cursor:
-        return tuple(cursor.execute(query("tables"), {"only": named}))
+        return tuple(cursor.execute(query("check/tables"), {"only": named}))
 
 
 def exists(connection: BoundedConnection, table: TableName) -> bool:

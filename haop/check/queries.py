@@ -93,7 +93,7 @@ def encryption(endpoint: Endpoint, login: Login) -> Encryption:
     with connected(endpoint, login) as link:
         row = link.execute("SELECT current_setting('ssl') = 'on', current_setting('listen_addresses')").fetchone()
         assert row is not None
-        return Encryption(row[0], row[1], tuple((name, tls) for name, tls in link.execute(query("streams"))))
+        return Encryption(row[0], row[1], tuple((name, tls) for name, tls in link.execute(query("check/streams"))))
 
 
 def rules(endpoint: Endpoint, login: Login) -> tuple[Rule, ...]:
@@ -113,7 +113,7 @@ def databases(endpoint: Endpoint, login: Login) -> tuple[tuple[str, bool], ...]:
         ConnectionFailed: the server did not answer.
     """
     with connected(endpoint, login) as link:
-        return tuple((name, is_open) for name, is_open in link.execute(query("databases")))
+        return tuple((name, is_open) for name, is_open in link.execute(query("check/databases")))
 
 
 def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = False) -> RoleFacts | None:
@@ -128,7 +128,7 @@ def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = F
     with connected(endpoint, admin) as link, link.cursor(row_factory=dict_row) as cursor:
         link.execute("SELECT set_config('haop.role', %s, false)", [role])
         link.execute("SELECT set_config('haop.adopted', %s, false)", ["on" if adopted else "off"])
-        facts = cursor.execute(query("role_facts")).fetchone()
+        facts = cursor.execute(query("check/role_facts")).fetchone()
     if facts is None:
         return None
     objects = list(_holdings(endpoint, admin, role, shared=True))
@@ -152,14 +152,14 @@ def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
         ConnectionFailed: the server did not answer.
     """
     with connected(endpoint, admin) as link:
-        return tuple(name for (name,) in link.execute(query("overloads")))
+        return tuple(name for (name,) in link.execute(query("check/overloads")))
 
 
 def _holdings(endpoint: Endpoint, login: Login, role: str, *, shared: bool) -> Iterator[str]:
     with connected(endpoint, login) as link, link.cursor(row_factory=dict_row) as cursor:
         link.execute("SELECT set_config('haop.role', %s, false)", [role])
         where = "" if shared else f" of {login.database}"
-        for row in cursor.execute(query("role_holdings")).fetchall():
+        for row in cursor.execute(query("check/role_holdings")).fetchall():
             if row["shared"] is shared:
                 relation = "owns" if row["owns"] else f"{row['privileges'] or 'a policy or default'} on"
                 yield f"{relation} {row['object']}{where}"

@@ -20,7 +20,7 @@ from haop.system.progress import Progress
 
 # A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).
 PATIENCE_SECONDS = 15.0
-_FINDINGS_AS_CHECKS = {"archiving", "path-outside", "tablespace", *access.CODES}
+_FINDINGS_AS_CHECKS = {"archiving", "path-outside", "tablespace", "pooler-refused", *access.CODES}
 _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 
 

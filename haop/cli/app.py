@@ -28,7 +28,7 @@ from haop.cli.commands import (
     salvage,
     setup,
 )
-from haop.cli.drill import commands
+from haop.cli.drill import commands as drill
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:
@@ -102,11 +102,11 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, check, doctor, monitoring, roles, move, roles, logs, connect, restore, demo):
+for group in (setup, adopt, cluster, check, doctor, monitoring, roles, move, logs, connect, restore, demo):
     group.register(app)
 app.add_typer(backup.app, name="backup")
-app.add_typer(commands.app, name="drill")
-app.add_typer(move.app, name="export")
+app.add_typer(drill.app, name="drill")
+app.add_typer(move.export_app, name="export")
 app.add_typer(guard.app, name="guard")
 app.add_typer(monitoring.notify_app, name="notify")
 app.add_typer(salvage.app, name="salvage")

@@ -10,7 +10,6 @@ from haop.model.config.spec import slot_of
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role
 from haop.model.service import State
-from haop.monitoring.config import Monitoring
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.progress import Progress
@@ -77,12 +76,6 @@ def _drop_slots(cluster: Cluster, name: str) -> None:
                 waiting_for=f"{node.name} to release the slot of {name}",
                 hint="haop up --prune",
             )
-
-
-def silence(cluster: Cluster, names: Sequence[str]) -> None:
-    """Stop a Prometheus that gets no metrics any more: it would raise an alarm."""
-    if Monitoring.name in names:
-        cluster.runtime.stop(Monitoring.name)
 
 
 def findings(names: Sequence[str]) -> tuple[Finding, ...]:

@@ -28,11 +28,11 @@ class DatabaseFailoverRouter:
         asked = from_replica or reading.REPLICA_HINT in hints or model._meta.app_label in self._apps  # noqa: SLF001
         return reading.alias_for(asked=asked)
 
-    def db_for_write(self, model: type[Model], instance: Model | None = None, **_: Any) -> str | None:  # noqa: ARG002 - Django's signature
+    def db_for_write(self, model: type[Model], instance: Model | None = None, **_: Any) -> str | None:
         """The primary."""
         return None if _is_elsewhere(instance) else DEFAULT
 
-    def allow_relation(self, one: Model, other: Model, **hints: Any) -> bool | None:  # noqa: ARG002
+    def allow_relation(self, one: Model, other: Model, **hints: Any) -> bool | None:
         """Both aliases are one database."""
         return True if {one._state.db, other._state.db} <= {DEFAULT, REPLICA} else None  # noqa: SLF001
 

@@ -101,9 +101,9 @@ def _fence(containers: Containers, service: str, environment: Mapping[str, str])
     if not (data := environment.get("PGDATA")):
         return ""
     marker = PurePosixPath(f"{data}.fence")
-    if containers.size(service, marker) is None:
+    if containers.files.size(service, marker) is None:
         return ""
-    return (containers.read(service, marker) or b"").decode(errors="replace").strip()
+    return (containers.files.read(service, marker) or b"").decode(errors="replace").strip()
 
 
 def _mount(mount: Mapping[str, Any]) -> MountSeen:

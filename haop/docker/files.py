@@ -6,16 +6,16 @@ import tarfile
 from base64 import b64decode
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from functools import cached_property
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import chain
 from pathlib import PurePosixPath
-from typing import IO, Any, cast
+from typing import IO, Any, Protocol, cast
 
+import docker
 from docker.errors import NotFound
 from urllib3.exceptions import HTTPError
 
-from haop.docker.containers import Lookup
 from haop.docker.engine import translated
 from haop.docker.execution import run_inside
 from haop.docker.host_volume import HostVolume, OutOfReachError
@@ -28,16 +28,33 @@ _WRITE = 'umask 077; printf %s "$2" >"$3"; mv "$3" "$1"'
 _CHUNK = 2**17
 
 
-class Contents(Lookup):
+class Finder(Protocol):
+    """The part of `Containers` that finds a service's container."""
+
+    @property
+    def client(self) -> docker.APIClient: ...
+
+    def id(self, service: str) -> str: ...
+
+    def known(self, service: str) -> str | None: ...
+
+    def inspect(self, service: str) -> dict[str, Any] | None: ...
+
+    def require(self, service: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeCache:
+    inspected: dict[str, dict[str, Any]] = field(default_factory=dict)  # by container ID: mounts never change
+    verified: set[HostVolume] = field(default_factory=set)
+
+
+class ContainerFiles:
     """Reads and writes files in containers."""
 
-    @cached_property
-    def _inspected(self) -> dict[str, dict[str, Any]]:
-        return {}  # by container ID: mounts never change
-
-    @cached_property
-    def _verified(self) -> set[HostVolume]:
-        return set()
+    def __init__(self, containers: Finder, cache: VolumeCache) -> None:
+        self._containers = containers
+        self._inspected, self._verified = cache.inspected, cache.verified
 
     def read(self, service: str, path: PurePosixPath) -> bytes | None:
         """A file of a running or stopped container, including its volumes; None if it does not exist."""
@@ -46,9 +63,9 @@ class Contents(Lookup):
                 return volume.read(path)
         with translated(f"read {path} in {service}"):
             try:
-                chunks, _ = self.client.get_archive(self.id(service), str(path))
+                chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(path))
             except NotFound:
-                self.require(service)
+                self._containers.require(service)
                 return None
             with tarfile.open(fileobj=io.BytesIO(files.whole(chunks, path))) as archive:
                 member = archive.next()
@@ -73,7 +90,7 @@ class Contents(Lookup):
         if self._stat(service, folder) is None:
             return {}
         with translated(f"read {folder} in {service}"):
-            chunks, _ = self.client.get_archive(self.id(service), str(folder))
+            chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(folder))
             with tarfile.open(fileobj=io.BytesIO(files.whole(chunks, folder))) as archive:
                 return {PurePosixPath(member.name).name: member.linkname for member in archive if member.issym()}
 
@@ -100,7 +117,7 @@ class Contents(Lookup):
     def put(self, service: str, folder: PurePosixPath, archive: bytes | IO[bytes]) -> None:
         """Unpack a tar archive into a folder of a container. Only root may write there: links would be followed."""
         with translated(f"write {folder} in {service}"):
-            self.client.put_archive(self.id(service), str(folder), archive)
+            self._containers.client.put_archive(self._containers.id(service), str(folder), archive)
 
     def ensure(self, service: str, path: PurePosixPath, text: str) -> None:
         """Append a text to a file in a running or stopped container, unless the file contains it."""
@@ -120,16 +137,16 @@ class Contents(Lookup):
         Raises:
             HaopError: the path has a symbolic link, or the disk is full.
         """
-        found = self.inspect(service)
+        found = self._containers.inspect(service)
         if found and found["State"]["Status"] == "running":
             argv = ("sh", "-euc", _WRITE, "write", str(path), text, str(room or path.with_name(f"{path.name}.new")))
-            done = run_inside(self.client, self.id(service), argv, user="postgres")
+            done = run_inside(self._containers.client, self._containers.id(service), argv, user="postgres")
             if done.code:
                 raise HaopError(f"cannot write {path} in {service}: {done.err.strip()}")
             return
         self.require_no_link(service, path, *([room] if room else []))
         files = {room: "", path: text} if room else {path: text}
-        self.client.put_archive(self.id(service), str(path.parent), packed(files))
+        self._containers.client.put_archive(self._containers.id(service), str(path.parent), packed(files))
 
     def require_no_link(self, service: str, *paths: PurePosixPath) -> None:
         """Refuse symbolic links in a volume: Docker would follow them as the container's root.
@@ -137,7 +154,7 @@ class Contents(Lookup):
         Raises:
             HaopError: one of the paths has a symbolic link.
         """
-        found = self.inspect(service)
+        found = self._containers.inspect(service)
         mounts = [PurePosixPath(each["Destination"]) for each in found["Mounts"]] if found else []
         for part in {*paths, *chain.from_iterable(path.parents for path in paths)}:
             if any(mount in part.parents for mount in mounts) and self.link(service, part):
@@ -146,8 +163,8 @@ class Contents(Lookup):
 
     def host_volume(self, service: str, path: PurePosixPath) -> HostVolume | None:
         """The volume's folder on this machine that has this path; None if haop cannot access it directly."""
-        container = self.known(service)
-        if container and container not in self._inspected and (found := self.inspect(service)):
+        container = self._containers.known(service)
+        if container and container not in self._inspected and (found := self._containers.inspect(service)):
             self._inspected[container] = found
         volume = HostVolume.of(self._inspected[container], path) if container in self._inspected else None
         if volume and volume not in self._verified:
@@ -164,7 +181,7 @@ class Contents(Lookup):
         """
         if volume.volume:
             with translated(f"inspect the volume {volume.volume}"):
-                details = self.client.inspect_volume(volume.volume)
+                details = self._containers.client.inspect_volume(volume.volume)
             if details["Driver"] != "local" or details.get("Options"):
                 return False
         mount = self._stat(service, volume.mount)
@@ -173,13 +190,80 @@ class Contents(Lookup):
     def _stat(self, service: str, path: PurePosixPath) -> dict[str, Any] | None:
         """Docker's metadata of a file or folder in the container; None if it does not exist."""
         with translated(f"read {path} in {service}"):
-            url = f"{self.client.base_url}/v{self.client.api_version}/containers/{self.id(service)}/archive"
-            answer = self.client.head(url, params={"path": str(path)}, timeout=self.client.timeout)
+            client, container = self._containers.client, self._containers.id(service)
+            url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
+            answer = client.head(url, params={"path": str(path)}, timeout=client.timeout)
             if answer.status_code == HTTPStatus.NOT_FOUND:
-                self.require(service)
+                self._containers.require(service)
                 return None
             answer.raise_for_status()
             return dict(json.loads(b64decode(answer.headers["X-Docker-Container-Path-Stat"])))
+
+    def pieces(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+        """The bytes of a file from an offset on; nothing if the file does not exist. Docker sends only what is read."""
+        if volume := self.host_volume(service, path):
+            with suppress(OutOfReachError):
+                yield from volume.pieces(path, offset)
+                return
+        with self._archive(service, path) as archive:
+            if not archive:
+                return
+            with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
+                member = unpacked.next()
+                file = unpacked.extractfile(member) if member and member.isfile() else None
+                while file and offset and (skipped := file.read(min(offset, _CHUNK))):
+                    offset -= len(skipped)
+                while file and (piece := file.read(_CHUNK)):
+                    yield piece
+
+    def copy(self, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
+        """Copy files into a folder of another container; creates the folder, and skips files that do not exist.
+
+        The files keep their owner. They are streamed from one request to the other, so no file is fully in memory.
+        """
+        source, target = self.host_volume(service, paths[0]), self.host_volume(to, folder)
+        if source and target:
+            with suppress(OutOfReachError):
+                for path in paths:
+                    source.copy(path, target, folder)
+                return
+        with translated(f"copy files from {service} to {to}"):
+            self.require_no_link(to, folder)
+            stream = self._packed(service, paths, folder.name)
+            self._containers.client.put_archive(self._containers.id(to), str(folder.parent), stream)
+
+    def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes, None, None]:
+        """A tar stream of a folder with these files, created while they are read. The folder gets their owner."""
+        for path in paths:
+            with self._archive(service, path) as archive:
+                if archive:
+                    with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
+                        yield from _repacked(unpacked, folder)
+        yield bytes(tarfile.RECORDSIZE)
+
+    @contextmanager
+    def _archive(self, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
+        client = self._containers.client
+        url = f"{client.base_url}/v{client.api_version}/containers/{self._containers.id(service)}/archive"
+        with translated(f"read {path} in {service}"):
+            # Compression would cost more time than it saves: both ends are on this machine.
+            answer = client.get(
+                url,
+                params={"path": str(path)},
+                headers={"Accept-Encoding": "identity"},
+                stream=True,
+                timeout=client.timeout,
+            )
+            with closing(answer):
+                if answer.status_code == HTTPStatus.NOT_FOUND:
+                    yield None
+                    return
+                answer.raise_for_status()
+                try:
+                    yield cast("IO[bytes]", answer.raw)
+                except (HTTPError, tarfile.TarError) as error:
+                    hint = "check Docker: docker info"
+                    raise HaopError(f"cannot read {path} in {service}: {error}", hint=hint) from error
 
 
 def packed(contents: Mapping[PurePosixPath, str]) -> bytes:
@@ -194,53 +278,6 @@ def packed(contents: Mapping[PurePosixPath, str]) -> bytes:
     return packed.getvalue()
 
 
-def pieces(containers: Contents, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-    """The bytes of a file from an offset on; nothing if the file does not exist. Docker sends only what is read."""
-    if volume := containers.host_volume(service, path):
-        with suppress(OutOfReachError):
-            yield from volume.pieces(path, offset)
-            return
-    with _archive(containers, service, path) as archive:
-        if not archive:
-            return
-        with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
-            member = unpacked.next()
-            file = unpacked.extractfile(member) if member and member.isfile() else None
-            while file and offset and (skipped := file.read(min(offset, _CHUNK))):
-                offset -= len(skipped)
-            while file and (piece := file.read(_CHUNK)):
-                yield piece
-
-
-def copy(containers: Contents, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
-    """Copy files into a folder of another container; creates the folder, and skips files that do not exist.
-
-    The files keep their owner. They are streamed from one request to the other, so no file is fully in memory.
-    """
-    source, target = containers.host_volume(service, paths[0]), containers.host_volume(to, folder)
-    if source and target:
-        with suppress(OutOfReachError):
-            for path in paths:
-                source.copy(path, target, folder)
-            return
-    with translated(f"copy files from {service} to {to}"):
-        containers.require_no_link(to, folder)
-        stream = _packed(containers, service, paths, folder.name)
-        containers.client.put_archive(containers.id(to), str(folder.parent), stream)
-
-
-def _packed(
-    containers: Contents, service: str, paths: Sequence[PurePosixPath], folder: str
-) -> Generator[bytes, None, None]:
-    """A tar stream of a folder with these files, created while they are read. The folder gets their owner."""
-    for path in paths:
-        with _archive(containers, service, path) as archive:
-            if archive:
-                with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
-                    yield from _repacked(unpacked, folder)
-    yield bytes(tarfile.RECORDSIZE)
-
-
 def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes, None, None]:
     member = unpacked.next()
     file = unpacked.extractfile(member) if member and member.isfile() else None
@@ -253,28 +290,3 @@ def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes, None, 
         while piece := file.read(_CHUNK):
             yield piece
         yield bytes(-member.size % tarfile.BLOCKSIZE)
-
-
-@contextmanager
-def _archive(containers: Contents, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
-    client = containers.client
-    url = f"{client.base_url}/v{client.api_version}/containers/{containers.id(service)}/archive"
-    with translated(f"read {path} in {service}"):
-        # Compression would cost more time than it saves: both ends are on this machine.
-        answer = client.get(
-            url,
-            params={"path": str(path)},
-            headers={"Accept-Encoding": "identity"},
-            stream=True,
-            timeout=client.timeout,
-        )
-        with closing(answer):
-            if answer.status_code == HTTPStatus.NOT_FOUND:
-                yield None
-                return
-            answer.raise_for_status()
-            try:
-                yield cast("IO[bytes]", answer.raw)
-            except (HTTPError, tarfile.TarError) as error:
-                hint = "check Docker: docker info"
-                raise HaopError(f"cannot read {path} in {service}: {error}", hint=hint) from error

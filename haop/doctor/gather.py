@@ -20,7 +20,7 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.pooler import control
+from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.project import ENV, Project
 from haop.runtimes.local import preflight
@@ -62,7 +62,7 @@ def gather(project: Project) -> Facts:
         outlooks=_with_one_reason(outlooks, servers),
         firewall=gather_hosts.firewall_rules(cluster),
         certificates=_with_one_reason(ends, servers),
-        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: control.version(cluster)),
+        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
     )
 

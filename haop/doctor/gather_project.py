@@ -10,7 +10,7 @@ from typing import TypeVar
 from haop.cluster import Cluster
 from haop.doctor.facts import GitSeen, ProjectSeen, StackSeen
 from haop.errors import HaopError
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.diagnosis import Gap
 from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
@@ -56,7 +56,7 @@ def passwords(secrets: Secrets) -> tuple[str, ...]:
         secrets.replication_password,
         secrets.rewind_password,
         secrets.monitor_password,
-        *(secrets.values.get(key, "") for kind in KINDS for key in kind.keys),
+        *(secrets.values.get(key, "") for kind in sidecar_kinds() for key in kind.keys),
     )
     return tuple(password for password in candidates if len(password) >= 8)
 

@@ -229,7 +229,7 @@ class Told:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Result:
+class AlertResult:
     """What a drill of one alert has measured. Seconds after the fault, and after its end."""
 
     alert: str
@@ -253,29 +253,29 @@ def require_steady_state(cluster: Cluster) -> None:
         raise NoPrimary(f"drill not started: {reason}", hint=hint or "haop status")
 
 
-def document(result: Result) -> dict[str, object]:
+def document(result: AlertResult) -> dict[str, object]:
     """The result as JSON."""
     return asdict(result)
 
 
-def drill(cluster: Cluster, provocation: Provocation, progress: Progress) -> Result:
+def drill(cluster: Cluster, provocation: Provocation, progress: Progress) -> AlertResult:
     """Break something until its alert arrives, repair it, and wait for the end of the alert."""
     name, alert = provocation.name, provocation.alert
     with suppress(DeadlineExceeded):  # after `haop up` both may just be starting
         wait_until(lambda: not _blindness(cluster), deadline=_START_SECONDS, waiting_for="Prometheus")
     if blind := _blindness(cluster):
-        return Result(alert=name, word=Result.INCONCLUSIVE, reason=blind)
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=blind)
     try:  # the last drill may have ended a moment ago
         wait_until(lambda: not _fires(cluster, alert), deadline=_SLACK_SECONDS, waiting_for=f"the end of {alert}")
     except DeadlineExceeded:
-        return Result(alert=name, word=Result.INCONCLUSIVE, reason=f"{alert} was there before the drill")
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=f"{alert} was there before the drill")
     with audited(cluster.project, f"drill alert {name}") as outcome:
         result = _measured(cluster, provocation, progress)
         outcome.detail = ": ".join(filter(None, (str(result.word), result.reason)))
     return result
 
 
-def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) -> Result:
+def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) -> AlertResult:
     name, alerts, begun = provocation.name, (provocation.alert, *provocation.also), SYSTEM_CLOCK.now()
     with (
         progress.step(f"{name}: {provocation.does}; wait for the message"),
@@ -290,7 +290,7 @@ def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) ->
         reason = f"{Monitoring.name} does not have the {ADDRESSES} of .env yet: haop up"
     elif missed := [receiver for receiver, received in told.receivers.items() if not received]:
         reason = f"{', '.join(missed)} did not accept the message: check {ADDRESSES} in .env, then haop up"
-    result = Result(
+    result = AlertResult(
         alert=name,
         word=Result.MISSED if reason else Result.PASSED,
         reason=reason,
@@ -347,16 +347,16 @@ def _messages(cluster: Cluster, alert: str, status: str, since: datetime) -> Ite
                     yield Told(at=line.at, receivers=sent["receivers"])
 
 
-def _untold(cluster: Cluster, provocation: Provocation) -> Result:
+def _untold(cluster: Cluster, provocation: Provocation) -> AlertResult:
     """Why no message was even tried."""
     name = provocation.name
     if name != prometheus.GUARD_ABSENT and (blind := _blindness(cluster)):
-        return Result(alert=name, word=Result.INCONCLUSIVE, reason=blind)
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=blind)
     if _fires(cluster, provocation.alert):
         reason = f"Prometheus has noticed it, but Alertmanager sends nothing: haop logs --node {Monitoring.name}"
     else:
         reason = f"Prometheus has not noticed it within {_deadline(cluster, provocation):.0f} s"
-    return Result(alert=name, word=Result.MISSED, reason=reason)
+    return AlertResult(alert=name, word=Result.MISSED, reason=reason)
 
 
 def _blindness(cluster: Cluster) -> str | None:

@@ -1,10 +1,40 @@
-"""Remove what an interrupted drill left: its table, its unfinished reports, its record."""
+"""What drills add to commands: `haop up` removes what an interrupted one left, `haop status` reports an overdue one."""
 
 from haop.cluster import Cluster
+from haop.cluster.feature import Feature
 from haop.drills import queries
 from haop.errors import NoPrimary
+from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
+from haop.model.status import ClusterStatus
+from haop.model.text import elapsed, elapsed_seconds
 from haop.project import intent
+from haop.system.clock import SYSTEM_CLOCK
+
+
+class DrillsFeature(Feature):
+    def clean_up(self, cluster: Cluster) -> None:
+        finish(cluster)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
+        """Whether a drill is overdue, by the names of the reports."""
+        every = cluster.project.spec.drill_every_seconds
+        last = cluster.project.last_drill_at() if every else None
+        if not every or (last and (SYSTEM_CLOCK.now() - last).total_seconds() <= every):
+            return ()
+        ago = f"the last one was {elapsed(last, SYSTEM_CLOCK.now())} ago" if last else "there was none yet"
+        production = cluster.project.spec.environment == "production"
+        return (
+            Finding(
+                code="drill-overdue",
+                severity=Severity.INFO,
+                hint="haop drill suite --allow-production" if production else "haop drill suite",
+                message=f"a drill is overdue: {ago}, and haop.toml wants one every {elapsed_seconds(every)}",
+            ),
+        )
+
+
+FEATURE = DrillsFeature()
 
 
 def withdraw(cluster: Cluster) -> None:

@@ -42,7 +42,7 @@ class Clients(NamedTuple):
 def clients(endpoint: Endpoint, admin: Login, *, without: Collection[str]) -> tuple[Clients, ...]:
     """Sessions of other roles, most first."""
     with connected(endpoint, admin) as connection:
-        return tuple(map(Clients._make, connection.execute(query("clients"), [list(without)])))
+        return tuple(map(Clients._make, connection.execute(query("drills/clients"), [list(without)])))
 
 
 def backups(endpoint: Endpoint, admin: Login) -> int:

@@ -129,7 +129,7 @@ def drop_ledger(endpoint: Endpoint, admin: Login, database: str) -> Lsn:
 
 
 def _drop(connection: BoundedConnection) -> None:
-    connection.execute(query("end_readers"))
+    connection.execute(query("drills/end_readers"))
     connection.execute("DROP SCHEMA IF EXISTS haop_drill CASCADE")
 
 
@@ -175,7 +175,7 @@ def free_connections(endpoint: Endpoint, admin: Login) -> int | None:
     """How many more clients that are no superuser can connect; None if the server does not say."""
     try:
         with connected(endpoint, admin) as connection:
-            found = connection.execute(query("free_connections")).fetchone()
+            found = connection.execute(query("drills/free_connections")).fetchone()
     except Unanswered as error:
         return 0 if error.code == FULL else None  # full also for superusers
     return int(found[0]) if found else None

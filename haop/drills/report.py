@@ -7,7 +7,7 @@ from datetime import datetime
 from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from haop import __version__
 from haop.cluster import Cluster
@@ -36,8 +36,6 @@ _CAUSES = {
     "its connections stay on a read-only node (25006)": ("25006", "read-only transaction", "read only sql"),
 }
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 SCHEMA = "haop.drill.failover/1"
 BUCKETS = 60

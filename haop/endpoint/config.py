@@ -1,5 +1,6 @@
 """The endpoint on one machine: HAProxy, twice, because `db` and `db-replica` have the same port."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
@@ -44,6 +45,10 @@ class PrimaryEndpoint(Sidecar):
         """The sidecar, if `haop.toml` has the table."""
         settings = ProxySpec.from_table(table, given=given)
         return cls.of(settings) if settings else None
+
+    @classmethod
+    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
+        return cls.of(endpoint) if endpoint else None
 
     @classmethod
     def of(cls, settings: ProxySpec) -> Self:
@@ -120,11 +125,6 @@ class ReplicaEndpoint(PrimaryEndpoint):
         """None: an application that knows one host has no use for it."""
 
 
-def endpoints(settings: ProxySpec) -> dict[str, Sidecar]:
-    """Both services, by name."""
-    return {kind.name: kind.of(settings) for kind in (PrimaryEndpoint, ReplicaEndpoint)}
-
-
 def _passfile(around: Surroundings) -> str:
     """The adopted container let psql in without a password."""
     accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
@@ -134,3 +134,6 @@ def _passfile(around: Surroundings) -> str:
         for user, password in accounts.items()
     )
     return "".join(f"{line}\n" for line in lines)
+
+
+SIDECARS = (PrimaryEndpoint, ReplicaEndpoint)

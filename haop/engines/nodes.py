@@ -56,7 +56,7 @@ class Nodes:
         with self.connected(name) as session:
             return observe.ask(session)
 
-    def role_on_disk(self, name: str) -> Role | None:  # noqa: ARG002 - an engine may know it
+    def role_on_disk(self, name: str) -> Role | None:
         """The role in which a node would start with its data; None: it has none, or nobody but the engine knows it."""
         return None
 

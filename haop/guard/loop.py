@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop.cluster import Cluster
-from haop.endpoint.control import Supervision
+from haop.endpoint.feature import Supervision
 from haop.guard import process
 from haop.guard.actions import Acts
 from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide, primary_of
@@ -35,7 +35,6 @@ from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.monitoring.config import Monitoring
 from haop.project import CONFIG, guard_hold, intent
 from haop.system import programs
 
@@ -78,7 +77,7 @@ class Guard:
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
         spec, beats = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
-        if spec.guard.metrics or spec.notify or beats or Monitoring.name in spec.sidecars:
+        if spec.guard.metrics or spec.notify or beats or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._tell_others, until, self._problems)
         while not until.is_set():
             try:

@@ -31,7 +31,7 @@ from haop.postgres.queries import query
 from haop.runtimes.base import Equipped
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterator
 
     from haop.model.service import Exit
 
@@ -101,11 +101,11 @@ class Probes:
     def _watch_exits(self, names: list[str]) -> None:
         while not self._until.is_set():
             try:
-                for ended in self._cluster.runtime.exits(names, self._until):
-                    if ended.told:
-                        self._reasons[ended.service, ended.at] = ended.how
+                for event in self._cluster.runtime.exits(names, self._until):
+                    if event.told:
+                        self._reasons[event.service, event.at] = event.how
                     else:
-                        self._publish(ended)
+                        self._publish(event)
             except HaopError as error:  # Docker may be restarting
                 self._problems.report("runtime", error.message)
                 self._until.wait(_RETURN_SECONDS)
@@ -305,7 +305,7 @@ class ProbeConnection:
         try:
             if self._link is None:
                 self._link = opened(self._endpoint, self._login, name="haop guard")
-                self._question = f"PREPARE pulse AS {query('pulse')}; EXECUTE pulse".encode()
+                self._question = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
             if not self._waiting:
                 self._link.pgconn.send_query(self._question)
                 self._question, self._waiting = b"EXECUTE pulse", True  # planned once: that is most of the cost

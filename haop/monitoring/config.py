@@ -27,6 +27,7 @@ class Monitoring(Sidecar):
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
     settles: ClassVar[bool] = True
     serves: ClassVar[bool] = False
+    scrapes: ClassVar[bool] = True
     keeps_data: ClassVar[bool] = True
     logs_as_node: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("monitoring.sh",)
@@ -91,3 +92,6 @@ class Monitoring(Sidecar):
             volume=Volume(target="/data"),
             reaps=True,
         )
+
+
+SIDECARS = (Monitoring,)

@@ -1,30 +1,59 @@
-"""The role of postgres_exporter, which `[monitoring]` runs for the dashboards that people have."""
+"""What monitoring adds to `haop up` and `haop status`."""
 
+from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
 from haop.cluster import Cluster
+from haop.cluster.feature import Feature
 from haop.errors import ConnectionFailed
 from haop.model.authentication import EXPORTER, derived_password
+from haop.model.config.sections import ADDRESSES, EXAMPLES
+from haop.model.finding import Finding, Severity
+from haop.model.status import ClusterStatus
 from haop.monitoring.config import Monitoring
 from haop.postgres import roles
 from haop.postgres.connection import connected
 from haop.postgres.queries import query
+from haop.system.progress import Progress
 
 
-def prepare(cluster: Cluster) -> None:
-    """Create it on the primary if it is wanted, and set its password; else remove it, if the server lets haop in.
+class MonitoringFeature(Feature):
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """Stop a Prometheus that gets no metrics any more: it would raise an alarm."""
+        if Monitoring.name in orphans:
+            cluster.runtime.stop(Monitoring.name)
 
-    Raises:
-        ConnectionFailed: the server does not answer.
-    """
-    monitoring = cluster.project.spec.sidecars.get(Monitoring.name)
-    wanted = isinstance(monitoring, Monitoring) and monitoring.exporter
-    primary = cluster.engine.observe().primary
-    with nullcontext() if wanted else suppress(ConnectionFailed):
-        if primary:
-            with connected(primary.endpoint, cluster.accounts.admin) as link:
-                link.execute("SET synchronous_commit = local")
-                link.execute(query("exporter" if wanted else "exporter_gone"))
-                if wanted:
-                    password = derived_password(cluster.secrets.postgres_password, EXPORTER)
-                    roles.ensure_passwords(link, {EXPORTER: password})
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Create the role of postgres_exporter if `[monitoring]` runs it; else drop the role, if haop can connect.
+
+        Raises:
+            ConnectionFailed: the server does not answer.
+        """
+        monitoring = cluster.project.spec.sidecars.get(Monitoring.name)
+        wanted = isinstance(monitoring, Monitoring) and monitoring.exporter
+        primary = cluster.engine.observe().primary
+        with nullcontext() if wanted else suppress(ConnectionFailed):
+            if primary:
+                with connected(primary.endpoint, cluster.accounts.admin) as link:
+                    link.execute("SET synchronous_commit = local")
+                    link.execute(query("monitoring/exporter" if wanted else "monitoring/exporter_gone"))
+                    if wanted:
+                        password = derived_password(cluster.secrets.postgres_password, EXPORTER)
+                        roles.ensure_passwords(link, {EXPORTER: password})
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
+        """Whether anybody gets the messages that haop.toml asks for."""
+        spec = cluster.project.spec
+        if not (spec.notify or Monitoring.name in spec.sidecars) or cluster.secrets.values.get(ADDRESSES, "").split():
+            return ()
+        return (
+            Finding(
+                code="nobody-told",
+                severity=Severity.INFO,
+                message=f"alerts reach nobody: .env has no {ADDRESSES}",
+                hint=EXAMPLES,
+            ),
+        )
+
+
+FEATURE = MonitoringFeature()

@@ -1,4 +1,4 @@
-"""Notifications of `[notify]`: made from events and findings, sent through Apprise or a program. No failover waits for them.
+"""Notifications of `[notify]`: made from events and findings, sent through Apprise or a program.
 
 The audit trail is the queue: what was told is remembered, so that nothing is lost while the network is away, nor told
 twice after a restart.
@@ -46,12 +46,12 @@ _PROGRAM = "exec://"
 _PROGRAM_SECONDS = 10
 
 
-class Severity(StrEnum):
+class NotifyType(StrEnum):
     """How bad it is; the names are those of Apprise."""
 
-    BAD = "failure"
+    FAILURE = "failure"
     WARNING = "warning"
-    GOOD = "success"
+    SUCCESS = "success"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,15 +60,21 @@ class Notice:
 
     title: str
     text: str
-    mood: Severity
+    notify_type: NotifyType
 
 
 def of_act(cluster: str, action: str, outcome: str, node: str | None, detail: str | None) -> Notice | None:
     """What an event of the audit trail is worth to somebody who does not look; None: nothing."""
     if not (words := _ACTS.get((action, outcome))):
         return None
-    mood = Severity.BAD if outcome == "failed" else Severity.GOOD if action == "guard repaired" else Severity.WARNING
-    return Notice(f"{cluster}: {words.format(node=node or 'the primary')}", detail or "", mood)
+    notify_type = (
+        NotifyType.FAILURE
+        if outcome == "failed"
+        else NotifyType.SUCCESS
+        if action == "guard repaired"
+        else NotifyType.WARNING
+    )
+    return Notice(f"{cluster}: {words.format(node=node or 'the primary')}", detail or "", notify_type)
 
 
 def of_findings(
@@ -86,12 +92,12 @@ def of_findings(
     """
     current = {f"{found.code} {found.node or ''}".strip(): found for found in _serious(twice)}
     new = (
-        (key, found.message, Notice(f"{cluster}: {found.message}", found.hint or "", _mood(found)))
+        (key, found.message, Notice(f"{cluster}: {found.message}", found.hint or "", _notify_type(found)))
         for key, found in current.items()
         if key not in told
     )
     over = (
-        (key, None, Notice(f"{cluster}: solved: {text}", "", Severity.GOOD))
+        (key, None, Notice(f"{cluster}: solved: {text}", "", NotifyType.SUCCESS))
         for key, text in told.items()
         if key not in current
     )
@@ -102,8 +108,8 @@ def _serious(findings: Iterable[Finding]) -> Iterable[Finding]:
     return (found for found in findings if found.severity is Severity.ERROR or found.code in _WARNINGS)
 
 
-def _mood(found: Finding) -> Severity:
-    return Severity.BAD if found.severity is Severity.ERROR else Severity.WARNING
+def _notify_type(found: Finding) -> NotifyType:
+    return NotifyType.FAILURE if found.severity is Severity.ERROR else NotifyType.WARNING
 
 
 def notify(cluster: Cluster) -> None:
@@ -238,5 +244,5 @@ def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
     if not (service := apprise.Apprise.instantiate(url)):
         return f"address {number}, which Apprise cannot read", False
     return name, bool(
-        service.notify(title=notice.title, body=notice.text or notice.title, notify_type=str(notice.mood))
+        service.notify(title=notice.title, body=notice.text or notice.title, notify_type=str(notice.notify_type))
     )

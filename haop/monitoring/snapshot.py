@@ -24,13 +24,13 @@ from haop.model.health import assess, health
 from haop.model.server import Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
+from haop.monitoring.watcher import checkpoints_query
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.pooler import control
+from haop.pooler import feature as pooler
 from haop.postgres import observe
 from haop.postgres.connection import BoundedConnection, Login, opened
 from haop.postgres.errors import Unanswered, failed
-from haop.postgres.queries import checkpoints as checkpoints_of
 from haop.postgres.queries import query
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
@@ -93,8 +93,8 @@ class Patient:
 
 def _vitals(link: BoundedConnection, major: int) -> Vitals:
     with link.cursor(row_factory=dict_row) as cursor:
-        row = cursor.execute(query("vitals")).fetchone()
-        checkpoints = cursor.execute(query(checkpoints_of(major))).fetchone()
+        row = cursor.execute(query("monitoring/vitals")).fetchone()
+        checkpoints = cursor.execute(query(checkpoints_query(major))).fetchone()
     assert row
     assert checkpoints
     return Vitals(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
@@ -194,7 +194,7 @@ class Watcher:
             paused=guard_hold.paused(self._cluster.project) is not None,
             failovers=self._past.failovers.copy(),
             failed_over_at=self._past.last,
-            drilled_at=status.last_drill(self._cluster),
+            drilled_at=self._cluster.project.last_drill_at(),
             closer=self._closer,
         )
 
@@ -239,7 +239,7 @@ class Watcher:
             self._closer = SlowMetrics(
                 assessment=found,
                 backups=backups,
-                pools=control.pools(self._cluster),
+                pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),
                 disks={**before, **{name: place for name, place in places.items() if isinstance(place, PlaceSeen)}},
                 certificates={name: end for name, end in ends.items() if isinstance(end, datetime)},
@@ -250,7 +250,7 @@ class Watcher:
 def _drill(cluster: Cluster) -> Mapping[str, float]:
     """The numbers of the last drill's report by their keys, and whether it has `passed`; none if it is damaged."""
     with suppress(OSError, ValueError, TypeError, KeyError):
-        if path := status.last_report(cluster):
+        if path := cluster.project.last_drill_report():
             report = json.loads(path.read_text(encoding="utf-8"))
             passed = report["verdict"] == "passed"
             return {key: value for key, value in report.items() if isinstance(value, int | float)} | {"passed": passed}

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from haop.cluster import Cluster
+from haop.cluster.feature import stop_features
 from haop.errors import Refused
-from haop.guard import process
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
@@ -39,7 +39,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
         # The engine keeps only the nodes of haop.toml from taking over, so the others stop before the primary.
         by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
-    if process.stop(cluster.project) or order:
+    if stop_features(cluster) or order:
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
         runtime.down(volumes=False, say=say)

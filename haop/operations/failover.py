@@ -4,7 +4,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from haop.cluster import Cluster, orphans
-from haop.endpoint import control as endpoint
+from haop.cluster.feature import features
 from haop.engines.base import Note, Promotion
 from haop.errors import HaopError, Refused
 from haop.project.audit import audited
@@ -50,9 +50,9 @@ def execute(
             raise Refused(f"meanwhile {' and '.join(more)} does not answer either", hint="repeat the command")
         done = move.run(UNSEEN, note)
         outcome.detail = str(done)
-        if done.reinstated:
-            endpoint.accept_older_timeline(cluster)
-        else:
+        for feature in features():
+            feature.after_failover(cluster, done)
+        if not done.reinstated:
             _await_standbys(cluster, {done.node, *done.fence}, note)
     return done
 

@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.cluster import Cluster
-from haop.endpoint.config import endpoints
 from haop.errors import HaopError, Refused
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.config.endpoint import PORT, ProxySpec
 from haop.model.config.hosts import HERE, HostSpec, HostsSpec, parse_hosts
 from haop.model.config.sidecar import Sidecar
@@ -139,7 +138,7 @@ def specification(folder: Path, wishes: InitOptions, runtime: str) -> ClusterSpe
         require_tls=runtime != "local",  # each of its images has TLS
         parameters={},
         local=LocalSpec(bindir=wishes.bindir),
-        sidecars=(endpoints(endpoint) if endpoint else {}) | _sidecars(runtime),
+        sidecars=_sidecars(runtime, endpoint),
         endpoint=endpoint,
     )
 
@@ -173,8 +172,12 @@ def _nodes(wishes: InitOptions, places: HostsSpec | None) -> tuple[NodeSpec, ...
     )
 
 
-def _sidecars(runtime: str) -> dict[str, Sidecar]:
-    sidecars = (kind.of_new_cluster(lambda port: free_ports(1, port)) for kind in KINDS if runtime in kind.runtimes)
+def _sidecars(runtime: str, endpoint: ProxySpec | None) -> dict[str, Sidecar]:
+    sidecars = (
+        kind.of_new_cluster(lambda port: free_ports(1, port), endpoint)
+        for kind in sidecar_kinds()
+        if runtime in kind.runtimes
+    )
     return {sidecar.name: sidecar for sidecar in sidecars if sidecar}
 
 
@@ -199,7 +202,7 @@ def check(config: str) -> None:
         Refused: it would not load.
     """
     try:
-        ClusterSpec.from_toml(tomllib.loads(config), KINDS)
+        ClusterSpec.from_toml(tomllib.loads(config), sidecar_kinds())
     except (SpecError, tomllib.TOMLDecodeError) as error:
         raise Refused(str(error), hint="see the allowed values with --help") from error
 

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.cluster import Cluster
+from haop.cluster.feature import stop_features
 from haop.engines.base import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.guard import process
 from haop.model.config.spec import ClusterSpec, slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
@@ -234,7 +234,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
         with progress.step("checkpoint; the new cluster catches up"):
             taken.await_last(_flushed(old, primary))
-        process.stop(old.project)
+        stop_features(old)
         guard_hold.pause(old.project, None, guard_hold.DOWN)
         intent.begin(old.project, "move", primary)
         try:

@@ -3,8 +3,9 @@
 from collections.abc import Collection, Sequence
 
 from haop.cluster import Cluster
+from haop.cluster.feature import planned_stop
 from haop.errors import NoPrimary
-from haop.operations import planned_stop, render, status
+from haop.operations import render, status
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -36,13 +37,13 @@ def one(cluster: Cluster, name: str, progress: Progress) -> None:
         HaopError: it did not start again.
     """
     nodes = frozenset({cluster.require_node(name)})
-    with audited(cluster.project, "restart", node=name), planned_stop.waiting_clients(cluster, patient=False) as note:
+    with audited(cluster.project, "restart", node=name), planned_stop(cluster, patient=False) as note:
         cluster.engine.restart(progress, nodes, note=note)
 
 
 def everything(cluster: Cluster, progress: Progress) -> None:
     """Restart all nodes in place."""
-    with audited(cluster.project, "restart") as outcome, planned_stop.waiting_clients(cluster, patient=False) as note:
+    with audited(cluster.project, "restart") as outcome, planned_stop(cluster, patient=False) as note:
         cluster.engine.restart(progress, note=note)
         outcome.detail = ", ".join(node.name for node in cluster.project.spec.nodes)
 
@@ -68,7 +69,7 @@ def rolling(
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     with audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
-        with planned_stop.waiting_clients(cluster) as note:
+        with planned_stop(cluster) as note:
             cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)
         primary = cluster.engine.observe().primary
         name = primary.name if primary else "no node"

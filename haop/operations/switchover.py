@@ -1,9 +1,10 @@
 """`haop switchover`: move the primary role to a standby, without data loss."""
 
 from haop.cluster import Cluster
+from haop.cluster.feature import planned_stop
 from haop.engines.base import Note, Switch
 from haop.errors import NoPrimary
-from haop.operations import planned_stop, status
+from haop.operations import status
 from haop.system.progress import Progress
 
 
@@ -33,5 +34,5 @@ def execute(
     Raises:
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
-    with planned_stop.waiting_clients(cluster, note, force=force) as tell:
+    with planned_stop(cluster, note, force=force) as tell:
         return cluster.engine.switchover(chosen.new).run(progress, tell)

@@ -5,24 +5,17 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
 
-from haop.backup import folder as repository_folder
-from haop.backup.commands import keep_findings
-from haop.backup.recovery import discard_unplaced
 from haop.cluster import Cluster, disks, orphans
-from haop.drills import feature as heal
-from haop.endpoint import control as endpoint
+from haop.cluster.feature import features
 from haop.engines.base import Distributed, ignored
 from haop.errors import Degraded, HaopError, Refused
-from haop.guard import process
 from haop.model.finding import Finding, Severity
 from haop.model.health import lost
 from haop.model.restarts import Restarts
 from haop.model.service import Service, State
-from haop.monitoring import feature
 from haop.operations import render, status
 from haop.operations import restart as restarts
-from haop.pooler import control
-from haop.project import guard_hold, intent
+from haop.project import intent
 from haop.project.audit import audited
 from haop.runtimes.base import KeepsData
 from haop.system.progress import Progress
@@ -67,8 +60,8 @@ def up(
         raise Refused(problem[0], hint=problem[1])
     _end_intruders(cluster)
     _complete_restore(cluster)
-    repository_folder.check(cluster)
-    endpoint.check(cluster)
+    for feature in features():
+        feature.before_up(cluster)
     cluster.runtime.check(cluster.settings())
     services = cluster.services()
     engine.check(services)
@@ -76,29 +69,28 @@ def up(
         rearrangement.run(progress, ignored)
     render.write(cluster.project, cluster.stack())
     outdated = cluster.runtime.create(services, progress.step)
-    repository_folder.check_on_host(cluster)
-    orphans.silence(cluster, left)
+    for feature in features():
+        feature.before_start(cluster, left)
     with audited(cluster.project, "up") as outcome, disks.reported(cluster):
         outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
         if intent.read(cluster.project):
             with progress.step("clean up after the interrupted command"):
-                heal.finish(cluster)
+                for feature in features():
+                    feature.clean_up(cluster)
+                intent.clear(cluster.project)
         if prune and left:
             orphans.remove(cluster, left, progress)
             outcome.detail += f"; removed {', '.join(left)}"
         if isinstance(engine, Distributed):
             engine.record_hosts(forget_silent=prune)
-        watch(cluster, progress)
-        endpoint.await_primary(cluster)
-        control.prepare(cluster)
-        feature.prepare(cluster)
-        discard_unplaced(cluster, progress)
+        for feature in features():
+            feature.after_up(cluster, progress)
         assessment = _restart_outdated(cluster, outdated, progress, consent)
         if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         # These leave the health, and with it the exit code, as it is.
         warnings = orphans.findings(() if prune else left)
-        warnings += (*control.findings(cluster), *keep_findings(cluster.project.spec))
+        warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
@@ -143,19 +135,6 @@ def _complete_restore(cluster: Cluster) -> None:
         for node in cluster.project.spec.nodes:
             if runtime.data.replacing(node.name) and _is(cluster, node.name, State.RUNNING):
                 runtime.stop(node.name)
-
-
-def watch(cluster: Cluster, progress: Progress) -> None:
-    """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says."""
-    project = cluster.project
-    if guard_hold.down_since(project):
-        guard_hold.resume(project)
-    guard = process.running_guard(project)
-    is_working = guard is not None and process.works(project, guard)
-    if cluster.guarded == is_working and process.is_current(project, guard):
-        return
-    with progress.step("start the guard" if cluster.guarded else "stop the guard"):
-        (process.ensure if cluster.guarded else process.stop)(project)
 
 
 def _restart_outdated(

@@ -116,3 +116,6 @@ def pool_size(max_connections: int, count: int) -> int:
 def poolers(sidecars: Mapping[str, Sidecar]) -> Mapping[str, Pooler]:
     """Those among them, by name: over several hosts one on each."""
     return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, Pooler)}
+
+
+SIDECARS = (Pooler,)

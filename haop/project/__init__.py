@@ -8,13 +8,13 @@ import tomllib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
 from typing import Any, Self
 
 from haop.errors import BadConfiguration, Refused
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.authentication import derived_password
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, nearest
@@ -116,6 +116,13 @@ class Project:
         """The git work tree that contains the folder; None if there is none."""
         return next((folder for folder in (self.root, *self.root.parents) if (folder / ".git").exists()), None)
 
+    def last_drill_report(self) -> Path | None:
+        """The report of the newest drill that broke something; None if there was none."""
+        return max(filter(_drill_time, (self.state / "drills").glob("*.json")), default=None)
+
+    def last_drill_at(self) -> datetime | None:
+        return _drill_time(report) if (report := self.last_drill_report()) else None
+
     def secrets(self, *, exposed: bool = False) -> Secrets:
         """Read `.env`; `exposed` allows a file that other users can read.
 
@@ -179,6 +186,15 @@ class Project:
     def newest_events(self) -> Iterator[Event]:
         """The events of the audit trail, the newest first; read only as far as needed."""
         return _events(event_log.newest_first(self.state))
+
+
+def _drill_time(report: Path) -> datetime | None:
+    """When a drill was run, by its id; None if it broke nothing, or if that is no report."""
+    stamp, _, name = report.stem.partition("-")
+    try:
+        return datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC) if name != "null" else None
+    except ValueError:
+        return None
 
 
 def _events(lines: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
@@ -263,6 +279,6 @@ def load(start: Path) -> Project:
     except (OSError, UnicodeDecodeError) as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
     try:
-        return Project(root, ClusterSpec.from_toml(document, KINDS))
+        return Project(root, ClusterSpec.from_toml(document, sidecar_kinds()))
     except SpecError as error:
         raise BadConfiguration(f"{path}: {error}", hint=f"the comments in {CONFIG} explain each key") from error

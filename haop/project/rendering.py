@@ -9,8 +9,7 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from haop.backup.config import Archive
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model import session
 from haop.model.config.parameters import OWN_PARAMETERS
 from haop.model.config.sections import layout
@@ -22,7 +21,7 @@ from haop.system.resources import shipped
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
 _LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"
 _LOCALE_OLDER = "--locale=C.UTF-8"
-_ROLES = Path(__file__).parent / "postgres/sql/roles.sql"
+_ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
 def locale(postgres: int) -> str:
@@ -40,7 +39,6 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
     """
     beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
-    archive = spec.sidecars.get(Archive.name)
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.places else quorum(node.name for node in spec.nodes)
     values = {
@@ -52,8 +50,8 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "networks": networks,
         "host": "hostssl" if spec.require_tls else "host",
         "parameters": spec.parameters,
-        "summarises": "backup" in spec.sidecars and spec.postgres >= 17,
-        "ambiguous_keep": isinstance(archive, Archive) and archive.ambiguous_keep,
+        "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and spec.postgres >= 17,
+        **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
         "container": spec.in_containers,
         "patroni": bool(spec.places),
         "strict": strict if spec.sync_strict else "",
@@ -161,7 +159,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         bindir=spec.local.bindir,
         image=spec.compose.image,
         sidecars=spec.sidecars,
-        kinds=[kind.name for kind in KINDS],
+        kinds=[kind.name for kind in sidecar_kinds()],
     )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
     env = environment.get_template("env.j2")

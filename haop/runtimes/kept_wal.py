@@ -44,7 +44,7 @@ def discard(folder: Path, names: Sequence[str]) -> None:
 
 def collect_from_container(containers: "Containers", name: str, folder: PurePosixPath, into: Path) -> Sequence[str]:
     """Copy the WAL from a running or stopped container, as a tar stream; returns the names that were copied."""
-    if containers.size(name, folder) is None:  # the usual case
+    if containers.files.size(name, folder) is None:  # the usual case
         return []
     from haop.docker.engine import translated  # noqa: PLC0415 - slow import, only needed to talk to Docker
 

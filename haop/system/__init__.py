@@ -1,1 +1,1 @@
-"""The operating system: time, waiting, signals, programs, processes, users and files. Knows nothing about PostgreSQL."""
+"""The operating system: time, waiting, signals, programs, processes, users and files."""

@@ -98,10 +98,10 @@ def become_owner(folder: Path, *more: Path) -> str | None:
                 raise Refused(f"{user.name} can change {path}, but {name} in it belongs to another user", hint=hint)
     try:
         with user.files():
-            os.listdir(Path(__file__).parent)  # noqa: PTH208 - checks only the permission
+            os.listdir(Path(__file__).parents[1])  # noqa: PTH208 - checks only the permission
             os.listdir(Path(os.__file__).parent)  # noqa: PTH208
     except PermissionError:
-        hint = f"let {user.name} read {Path(__file__).parent}, or move the folder to where only root can change it"
+        hint = f"let {user.name} read {Path(__file__).parents[1]}, or move the folder to where only root can change it"
         raise Refused(f"{user.name}, who can change {path}, cannot run this haop", hint=hint) from None
     os.initgroups(user.name, user.gid)
     os.setgid(user.gid)

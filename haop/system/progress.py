@@ -15,7 +15,7 @@ class Progress(Protocol):
 class Unseen:
     """For callers that report in another way."""
 
-    def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:  # noqa: ARG002 - see above
+    def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
         """Shows nothing."""
         return nullcontext(lambda _: None)
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 def shipped(folder: str) -> Path:
     """A folder of the installed package, or of the checkout that an editable installation points to."""
-    inside = Path(__file__).parent / folder
-    return inside if inside.is_dir() else Path(__file__).parent.parent / folder
+    inside = Path(__file__).parents[1] / folder
+    return inside if inside.is_dir() else Path(__file__).parents[2] / folder
 
 
 def built(name: str, *files: Path, base: str = "") -> str:

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from haop.errors import BadConfiguration
 from haop.model.config.drills import PagesSpec
+from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sections import FOLDER, IMAGE
 from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.table import SpecError, Table
@@ -188,7 +189,7 @@ class Redis(Sidecar):
     port: int = PORT
 
     @classmethod
-    def from_table(cls, table: Table, *, given: bool) -> Self | None:  # noqa: ARG003 - enabled by default
+    def from_table(cls, table: Table, *, given: bool) -> Self | None:
         """The sidecar, unless `enabled = false`."""
         enabled = table.flag("enabled", default=True)
         made = cls(
@@ -199,7 +200,7 @@ class Redis(Sidecar):
         return made if enabled else None
 
     @classmethod
-    def of_new_cluster(cls, free_port: Callable[[int], int]) -> Self:
+    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self:
         """With Redis's default port, or the next free one."""
         return cls(port=free_port(PORT))
 
@@ -216,3 +217,6 @@ class Redis(Sidecar):
             volume=Volume(target="/data"),
             health=HealthCheck(script="redis.sh", arguments=("health",), timeout="3s"),
         )
+
+
+SIDECARS = (Redis, Web)

@@ -1,6 +1,6 @@
 # --- Tables of a restored copy, for haop to load into the cluster.
 
-# The SQL is haop/postgres/sql/restore: it moves what is to be restored into schemas whose names begin with NEW, creates a
+# The SQL is haop/backup/sql: it moves what is to be restored into schemas whose names begin with NEW, creates a
 # role NEW that can only read, and writes two files. Prints a line with the manifest; a line with the number of bytes of what
 # creates the objects and of what completes them; both texts; and the rows of each table, which end with a line "\.".
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...

@@ -25,7 +25,7 @@ from haop.cli import options as healing
 from haop.cli.app import app
 from haop.cli.commands.cluster import consent
 from haop.cluster import Cluster
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.postgres.connection import Login
 from haop.project import intent, load
@@ -189,7 +189,7 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
         head, web = text.split("\n[web]", 1)
         told = tomllib.loads(f"{head}\n[web]" + re.sub(rf"^{left_out} = .*", "", web, flags=re.MULTILINE))
         del told["notify"]  # [monitoring] sends the messages
-    spec = ClusterSpec.from_toml(told, KINDS)
+    spec = ClusterSpec.from_toml(told, sidecar_kinds())
     assert spec.runtime == runtime
     assert ("web" in spec.sidecars) == (runtime == "compose")
 
@@ -199,14 +199,14 @@ def test_the_defaults_that_haop_toml_tells_are_the_defaults(haop: Haop, folder: 
     made(haop, "defaults", runtime="compose")
     text = (folder / "defaults" / "haop.toml").read_text()
     document = tomllib.loads(text)
-    spec = ClusterSpec.from_toml(document, KINDS)
+    spec = ClusterSpec.from_toml(document, sidecar_kinds())
     told = {
         match[1]: match[2] for match in re.finditer(r"^(?:# )?(\w+) = .*\(?default:? (\w[\w:.]*)", text, re.MULTILINE)
     }
     assert told["shm_size"] == spec.compose.shm_size
     assert told["enabled"] == "true"
     del document["redis"]
-    bare = ClusterSpec.from_toml({**document, "web": {"image": "shop"}}, KINDS)
+    bare = ClusterSpec.from_toml({**document, "web": {"image": "shop"}}, sidecar_kinds())
     redis, web = bare.sidecars["redis"], bare.sidecars["web"]
     assert isinstance(web, Web)
     assert text.count(f'image = "{redis.image}"') == 1

@@ -27,7 +27,7 @@ from haop.cli.app import app
 from haop.cli.output import console
 from haop.connect import psql
 from haop.errors import HaopError
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.postgres import binaries
 from haop.runtimes.compose.runtime import ComposeRuntime
@@ -93,7 +93,7 @@ def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> 
         toml = re.sub(
             r"^((build|user|bindir|init_scripts|sync_strict) = |\[notify\]).*\n", "", toml, flags=re.MULTILINE
         )
-        ClusterSpec.from_toml(tomllib.loads(toml), KINDS)
+        ClusterSpec.from_toml(tomllib.loads(toml), sidecar_kinds())
         found[runtime] = Project(root, toml, (root / ".env").read_text())
     for runtime_class in (LocalRuntime, ComposeRuntime):
         for method in ("create", "start"):

@@ -18,6 +18,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.execution import run_inside
+from haop.docker.files import ContainerFiles
 from haop.errors import HaopError
 from haop.model.config.sections import layout
 from tests import support
@@ -47,7 +48,7 @@ def config(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_the_engine_writes_through_no_link_in_a_volume(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """It would follow one as the container's root. Where haop may enter a volume's folder it never asks the engine."""
-    monkeypatch.setattr(Containers, "host_volume", lambda *_: None)
+    monkeypatch.setattr(ContainerFiles, "host_volume", lambda *_: None)
     containers, volume = (
         support.containers(shop).stack.containers,
         PurePosixPath(layout(shop.project.spec.postgres).mount),
@@ -57,14 +58,17 @@ def test_the_engine_writes_through_no_link_in_a_volume(shop: Cluster, monkeypatc
     try:
         for act in (shop.runtime.resume, shop.runtime.pause):
             act("db2")
-            containers.write("db2", volume / "plain", "text", volume / "room")
-            assert containers.read("db2", volume / "plain") == b"text"
-            for attack in (lambda: containers.write("db2", aim, "x", room), lambda: containers.ensure("db2", aim, "x")):
+            containers.files.write("db2", volume / "plain", "text", volume / "room")
+            assert containers.files.read("db2", volume / "plain") == b"text"
+            for attack in (
+                lambda: containers.files.write("db2", aim, "x", room),
+                lambda: containers.files.ensure("db2", aim, "x"),
+            ):
                 with pytest.raises(HaopError, match=r"Permission denied|is a symbolic link"):
                     attack()
     finally:
         shop.runtime.resume("db2")
-        assert containers.read("db2", PurePosixPath("/etc/forged")) is None
+        assert containers.files.read("db2", PurePosixPath("/etc/forged")) is None
         containers.execute("db2", "rm", "-f", str(volume / "planted"), str(volume / "plain"))
 
 

@@ -1,5 +1,6 @@
 """Every drill of the catalogue on a real cluster: what it breaks, what clients see, and that all is well afterwards."""
 
+import inspect
 import re
 import time
 from collections.abc import Iterator
@@ -165,5 +166,4 @@ def test_every_drill_is_in_the_documentation_and_short() -> None:
         assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()
     assert "`haop/drills/catalogue/processes.py`" in (DOCS / "architecture.md").read_text(), "the example"
     for drill in drills().values():
-        source = Path(__file__).parents[2] / f"{type(drill).__module__.replace('.', '/')}.py"
-        assert len(source.read_text().splitlines()) <= 60
+        assert len(inspect.getsource(type(drill)).splitlines()) <= 60

@@ -12,8 +12,8 @@ import pytest
 
 import haop
 from haop.guard import process
+from haop.guard.feature import FEATURE
 from haop.operations import status
-from haop.operations.up import watch
 from haop.postgres.binaries import installation
 from haop.system.waiting import wait_until
 from tests.conftest import only_compose, only_local
@@ -55,7 +55,7 @@ def start_guard(cluster, **environment):
     with pytest.MonkeyPatch.context() as patch:
         for name, value in environment.items():
             patch.setenv(name, value)
-        watch(cluster, Quiet())
+        FEATURE.after_up(cluster, Quiet())
     return process.running_guard(cluster.project)
 
 
@@ -103,7 +103,7 @@ def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypat
 def test_up_replaces_a_guard_that_uses_other_programs(shared, monkeypatch):
     before = start_guard(shared)
     monkeypatch.setenv("HAOP_PG_BINDIR", str(installation(shared.project.spec.postgres).bindir))
-    watch(shared, Quiet())
+    FEATURE.after_up(shared, Quiet())
     after = process.running_guard(shared.project)
     assert after.pid != before.pid
     assert psutil.Process(after.pid).environ()["HAOP_PG_BINDIR"] == os.environ["HAOP_PG_BINDIR"]

@@ -23,7 +23,7 @@ from tests.guard.conftest import await_primary, await_whole
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only on Linux the guard raises its priority")
 WITHOUT_RIGHTS = """
 import os, resource
-from haop.runtimes import priority
+from haop.system import priority
 for limit in (resource.RLIMIT_RTPRIO, resource.RLIMIT_NICE):
     resource.setrlimit(limit, (0, 0))
 most = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1] % 2**40

@@ -10,7 +10,7 @@ from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.finding import Finding, Severity
 from haop.monitoring import notifications
-from haop.monitoring.notifications import Notice, Severity, of_act, of_findings
+from haop.monitoring.notifications import Notice, NotifyType, of_act, of_findings
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -70,7 +70,7 @@ def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(fold
 
 @pytest.mark.quick
 def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
-    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", Severity.BAD)
+    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", NotifyType.FAILURE)
     assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
     program.write_text('#!/bin/sh\necho "$1|$2" >"$0.told"\n')
     program.chmod(0o700)
@@ -83,7 +83,7 @@ def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
 def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     log = io.StringIO()
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
-    name, received = notifications.send(1, url, Notice("a title", "", Severity.BAD))
+    name, received = notifications.send(1, url, Notice("a title", "", NotifyType.FAILURE))
     assert not received
     assert "SECRET" not in name + log.getvalue()
 
@@ -93,10 +93,10 @@ def test_what_is_worth_a_message() -> None:
     assert of_act("shop", "up", "done", None, None) is None
     told = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
     assert told
-    assert (told.title, told.text, told.mood) == (
+    assert (told.title, told.text, told.notify_type) == (
         "shop: db2 is the primary now",
         "db1: its process ended",
-        Severity.WARNING,
+        NotifyType.WARNING,
     )
 
 
@@ -108,6 +108,8 @@ def test_a_problem_is_told_when_it_begins_and_when_it_ends() -> None:
     assert (key, problem, notice.title) == ("backup-failed backup", "no space", "shop: no space")
     assert of_findings("shop", {key: "no space"}, [bad]) == ()
     slow = Finding(code="lagging", severity=Severity.WARNING, node="db2", message="db2 lags")
-    assert [notice.mood for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [Severity.WARNING]
+    assert [notice.notify_type for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [
+        NotifyType.WARNING
+    ]
     ((key, problem, notice),) = of_findings("shop", {key: "no space"}, [])
     assert (key, problem, notice.title) == ("backup-failed backup", None, "shop: solved: no space")

@@ -67,7 +67,7 @@ def hurry(shop: Cluster) -> None:
     for long, short in SOONER.items():
         text, count = re.subn(long, short, text, flags=re.MULTILINE)
         assert count, long
-    containers.put(Monitoring.name, PurePosixPath("/opt/haop"), packed({RULES.name: text}, 0, 0o444))
+    containers.files.put(Monitoring.name, PurePosixPath("/opt/haop"), packed({RULES.name: text}, 0, 0o444))
     reload = 'for i in /proc/[0-9]*; do if grep -qx prometheus "$i/comm"; then kill -HUP "${i#/proc/}"; fi; done'
     containers.execute(Monitoring.name, "sh", "-c", reload, user="9090")
 

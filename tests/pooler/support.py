@@ -12,7 +12,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.connect import dsn
-from haop.pooler import control
+from haop.pooler import feature as pooler
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -118,7 +118,7 @@ def pooler_table(runtime: str) -> str:
 
 def version(cluster: Cluster) -> tuple[int, int]:
     """That of its PgBouncer."""
-    major, minor = control.version(cluster).split(".")[:2]
+    major, minor = pooler.version(cluster).split(".")[:2]
     return int(major), int(minor)
 
 

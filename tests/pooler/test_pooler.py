@@ -14,9 +14,9 @@ from haop.errors import HaopError
 from haop.model.config.table import SpecError, Table
 from haop.operations import rebuild, switchover
 from haop.operations.up import up
-from haop.pooler import control
+from haop.pooler import feature
 from haop.pooler.config import Pooler
-from haop.pooler.control import Pooled
+from haop.pooler.feature import Pooled
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -84,7 +84,7 @@ def test_force_goes_on_if_another_has_ended_the_transaction(shop: Cluster, monke
             sleepy.close()
             return ()
 
-        monkeypatch.setattr(control, "blocking", ended_already)
+        monkeypatch.setattr(feature, "blocking", ended_already)
         move(shop, force=True)
     assert support.primary_of(shop) != old
 

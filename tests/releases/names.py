@@ -200,7 +200,7 @@ def events() -> Iterator[str]:
     for assignment in nodes(ast.AnnAssign, guard):
         if getattr(assignment.target, "id", "") == "what" and assignment.value:
             yield from (f"guard {word}" for word in literals(assignment.value))
-    for call in nodes(ast.Call, {path: tree for path, tree in guard.items() if path.stem != "acts"}):
+    for call in nodes(ast.Call, {path: tree for path, tree in guard.items() if path.stem not in {"acts", "actions"}}):
         if getattr(call.func, "attr", "") in {"_attempt", "report_problem"}:
             yield from (f"guard {word}" for word in literals(call.args[0]))
     yield from (f"drill {drill.command}" for drill in instances("Drill"))

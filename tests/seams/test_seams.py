@@ -11,20 +11,21 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.cluster import ENGINES
-from haop.features import KINDS
+from haop.features import FEATURES
 from haop.project import load
 from tests import support
 from tests.conftest import only_compose, only_local
-from tests.seams.echo import Echo
+from tests.seams.echo.feature import CALLS
 from tests.seams.single import Single
 
 
 @pytest.fixture
 def registered() -> Iterator[None]:
     ENGINES["single"] = Single
-    KINDS.append(Echo)
+    FEATURES.append("tests.seams.echo")
+    CALLS.clear()
     yield
-    KINDS.remove(Echo)
+    FEATURES.remove("tests.seams.echo")
     del ENGINES["single"]
 
 
@@ -58,8 +59,10 @@ def go_through_every_command(folder: Path, runtime: str) -> None:
         status = json.loads(haop("status", "--json", code=3))
         assert status["primary"] == load(root).spec.nodes[0].name
         assert "echo" in [each["name"] for each in status["addons"] if each["service"] == "running"]
+        assert "echo" in [finding["code"] for finding in status["findings"]]
         assert "ready to accept connections" in haop("logs")
     finally:
         begun = time.monotonic()
         haop("down", "--volumes", "--yes")
         assert time.monotonic() - begun < 60, "a sidecar that ignores SIGTERM is killed after 10 s"
+    assert CALLS == ["before_up", "after_up", "stop"]

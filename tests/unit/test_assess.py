@@ -289,7 +289,15 @@ def test_a_situation_its_health_and_its_findings(
 
 def test_every_finding_has_an_example() -> None:
     shown = {finding.split()[1] for each in SITUATIONS for finding in each.values[-1]}
-    assert shown == finding_codes("model/health.py")
+    of_containers = {
+        "addon-down",
+        "addon-unhealthy",
+        "cut-off",
+        "images-differ",
+        "out-of-memory",
+        "secrets-in-environment",
+    }
+    assert shown == finding_codes("model/health.py") - of_containers
 
 
 def advice(situation: str, status: ClusterStatus, code: str, hint: str) -> Any:

@@ -8,7 +8,7 @@ import pytest
 from haop.engines.streaming.converge import plan_up
 from haop.engines.streaming.failover import candidate
 from haop.errors import NoPrimary, Refused
-from haop.features import KINDS
+from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import ServiceState
@@ -105,7 +105,7 @@ port = 5433
 
 
 def read(text: str) -> ClusterSpec:
-    return ClusterSpec.from_toml(tomllib.loads(text), KINDS)
+    return ClusterSpec.from_toml(tomllib.loads(text), sidecar_kinds())
 
 
 def test_a_small_file_takes_the_defaults() -> None:

@@ -477,13 +477,13 @@ def test_every_check_of_the_registry_is_provoked_and_says_why() -> None:
 
 
 def test_every_finding_of_status_has_its_check() -> None:
-    status = ("operations/status.py", "operations/access.py", "backup/findings.py", "endpoint/findings.py")
-    status += ("operations/full_disk.py", "engines/patroni/differences.py")
-    raised = finding_codes(
-        "engines/patroni/troubles.py", "model/health.py", "model/outside.py", "model/containers_health.py", *status
-    )
+    status = ("operations/status.py", "cluster/access.py", "cluster/disks.py", "endpoint/findings.py")
+    status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
+    raised = finding_codes("engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
-    assert raised - {"restart-needed"} == {check.code for check in CLUSTER}, "that one is a check of the servers"
+    assert raised - {"restart-needed", "pooler-prepared-statements"} == {check.code for check in CLUSTER}, (
+        "checked elsewhere"
+    )
 
 
 def test_a_volume_without_a_name_that_was_adopted_is_named_in_haop_toml() -> None:

@@ -17,7 +17,7 @@ from haop.cli.options import JsonOption, node_argument, open_cluster
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from haop.cluster import Cluster
     from haop.connect.formats import Target

@@ -73,14 +73,14 @@ def test(ctx: typer.Context) -> None:
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import notifications
     from haop.monitoring.config import Monitoring
-    from haop.monitoring.notifications import Notice, Severity
+    from haop.monitoring.notifications import Notice, NotifyType
 
     project = load_project(ctx)
     name = project.spec.name
     notice = Notice(
         f"{name}: a test",
         "This address works: it gets a message after a failover, and when there is a problem.",
-        Severity.GOOD,
+        NotifyType.SUCCESS,
     )
     urls = notifications.addresses(project.secrets().values)
     if not project.spec.notify and Monitoring.name not in project.spec.sidecars:

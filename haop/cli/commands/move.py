@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from haop.cluster import Cluster
 
-app = typer.Typer(
+export_app = typer.Typer(
     no_args_is_help=True,
     rich_markup_mode=None,
     help="Describe this cluster for another tool.",
@@ -163,12 +163,12 @@ def _other(here: "Cluster") -> "Cluster":
     return Cluster.of(project.load(Path(left.to if left else copied.origin if copied else "")))
 
 
-@app.callback()
+@export_app.callback()
 def root() -> None:
     """Describe this cluster for another tool."""
 
 
-@app.command()
+@export_app.command()
 def cnpg(
     ctx: typer.Context,
     physical: Annotated[

@@ -25,6 +25,7 @@ def register(app: typer.Typer) -> None:
     app.command()(switchover)
     app.command()(failover)
     app.command()(rejoin)
+    app.command()(rebuild)
 
 
 def switchover(
@@ -229,11 +230,6 @@ def _event_printer() -> "Note":
     return print_event
 
 
-def _register_rebuild(app: typer.Typer) -> None:
-    """Add the command."""
-    app.command()(rebuild)
-
-
 def rebuild(
     ctx: typer.Context,
     node: Annotated[str, node_argument("A standby or a former primary, not the current primary.")],
@@ -259,16 +255,19 @@ def rebuild(
       haop rebuild db2 --yes
       haop rebuild db2 --from-backup   if a copy of the primary would cost too much
     """
+    from haop.backup.restore import plan_seed, seed_standby
     from haop.cli.output.console import ERR, OUT, Steps, print_json
     from haop.operations import rebuild as operation
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}", guarded=True)
-    plan = operation.plan(cluster, node, from_backup=from_backup)
+    plan = operation.plan(cluster, node)
+    if from_backup:
+        plan += f"; {plan_seed(cluster)}"
     decision = None
     if not dry_run:
         confirm(f"{plan[0].upper()}{plan[1:]}. Continue?", assume=yes)
         try:
-            decision = operation.execute(cluster, node, Steps(), from_backup=from_backup)
+            decision = operation.execute(cluster, node, Steps(), seed=seed_standby if from_backup else None)
         except KeyboardInterrupt:
             ERR.print(f"\nunless it is a standby again, {node} has the data of before: haop status", style="yellow")
             raise

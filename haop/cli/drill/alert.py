@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from haop.cli.output.fitted_table import FittedTable
     from haop.cluster import Cluster
-    from haop.drills.alerts import Provocation, Result
+    from haop.drills.alerts import AlertResult, Provocation
 
 
 def register(app: typer.Typer) -> None:
@@ -84,7 +84,7 @@ def _ask(cluster: "Cluster", chosen: "tuple[Provocation, ...]", *, allow_product
         confirm_name(f"Drill of alerts on '{cluster.project.spec.name}': {what}.", cluster.project.spec.name)
 
 
-def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[Result]":
+def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertResult]":
     """The test alert, then those that break something."""
     from haop.cli.output.console import Steps
     from haop.drills import alerts
@@ -99,7 +99,7 @@ def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[Result]
     return results
 
 
-def _exit(results: "Sequence[Result]") -> None:
+def _exit(results: "Sequence[AlertResult]") -> None:
     from haop.drills.verdict import Result
 
     words = {result.word for result in results}
@@ -125,7 +125,7 @@ def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[
     return tuple(alerts.find(cluster, name) for name in dict.fromkeys(names)) or alerts.possible(cluster)
 
 
-def _table(results: "Sequence[Result]") -> "FittedTable":
+def _table(results: "Sequence[AlertResult]") -> "FittedTable":
     from haop.cli.output.fitted_table import Column, FittedTable
     from haop.model.text import seconds
 

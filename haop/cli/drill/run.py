@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from haop.drills.report import Report
     from haop.drills.run import DrillRun, Plan
     from haop.drills.series import Suite
+    from haop.drills.verdict import Result
 
 if TYPE_CHECKING:
     from haop.drills.ledger import Ledger
@@ -102,7 +103,7 @@ def _question(cluster: "Cluster", plan: "Plan", first: "DrillRun") -> str:
     return f"Drill '{first.drill.name}' on {first.stage.target}, {role} of '{name}'{series}: it {first.drill.does}."
 
 
-def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Word":
+def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Result":
     """Show the results, and write the files; returns the verdict."""
     from haop.cli.output import console
     from haop.cli.output import drill as drill_report
@@ -122,7 +123,7 @@ def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Word":
     return suite.worst
 
 
-def _exit(word: "Word") -> None:
+def _exit(word: "Result") -> None:
     from haop.drills.verdict import Result
 
     if code := {Result.PASSED: 0, Result.MISSED: 3, Result.INCONCLUSIVE: 5}[word]:

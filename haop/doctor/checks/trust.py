@@ -7,7 +7,7 @@ from datetime import timedelta
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
-from haop.pooler import control
+from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 
 _CODE = "The files in a project's folder decide what haop runs, and as which user."
@@ -168,7 +168,7 @@ def pooler_prepared_statements(facts: Facts) -> Results:
     if isinstance(facts.pooler, Gap):
         yield facts.pooler
     else:
-        yield from map(symptom, control.version_findings(facts.pooler))
+        yield from map(symptom, pooler.version_findings(facts.pooler))
 
 
 TRUST: tuple[Check[Facts], ...] = (

@@ -1,20 +1,16 @@
-"""The drills that haop knows, a file each."""
+"""The catalogue of drills, grouped by what they break."""
 
-from functools import cache
-from importlib import import_module
-from pkgutil import iter_modules
-
+from haop.drills.catalogue import hosts, network, planned, processes, restore
 from haop.drills.catalogue.base import Drill
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.config.table import nearest
 
 
-@cache
 def drills() -> dict[str, Drill]:
-    """All drills by name, in the order of their files."""
-    modules = [import_module(f"{__name__}.{module.name}") for module in iter_modules(__path__) if module.name != "base"]
-    return {module.DRILL.name: module.DRILL for module in modules}
+    """All drills by name, in the order in which `haop drill list` and a suite take them."""
+    found = (*processes.DRILLS, *network.DRILLS, *hosts.DRILLS, *planned.DRILLS, *restore.DRILLS)
+    return {drill.name: drill for drill in sorted(found, key=lambda drill: type(drill).__name__)}
 
 
 def require_known(objectives: Objectives) -> None:

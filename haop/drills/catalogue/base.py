@@ -10,7 +10,7 @@ from haop.model.service import Problem, State
 
 
 class Drill(ABC):
-    """One drill of the catalogue. A subclass is a file of its own in this package, with an instance named DRILL."""
+    """One drill of the catalogue. An instance of each subclass is listed in `DRILLS` of its file."""
 
     name: ClassVar[str]
     does: ClassVar[str]  # to the cluster
@@ -36,7 +36,7 @@ class Drill(ABC):
         """How its runs are named, in the audit trail and in their ids."""
         return f"failover {self.name}" if self.fails_over else self.name
 
-    def obstacle(self, cluster: Cluster) -> str | None:  # noqa: ARG002 - most drills run everywhere
+    def obstacle(self, cluster: Cluster) -> str | None:
         """Why this cluster cannot run it; None if it can."""
         return None
 

@@ -37,9 +37,6 @@ class HostDown(Drill):
         stage.cluster.runtime.mend()
 
 
-HOSTD = HostDown()
-
-
 class EtcdMember(Drill):
     """The others are a majority."""
 
@@ -82,9 +79,6 @@ class EtcdMember(Drill):
         stage.cluster.runtime.mend()
 
 
-ETCDM = EtcdMember()
-
-
 class EtcdMajority(EtcdMember):
     """Patroni cannot elect anybody now; the primary asks the other nodes instead, and stays."""
 
@@ -103,4 +97,4 @@ class EtcdMajority(EtcdMember):
         return members[: len(members) // 2 + 1]
 
 
-ETCDQ = EtcdMajority()
+DRILLS = (HostDown(), EtcdMember(), EtcdMajority())

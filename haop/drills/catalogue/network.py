@@ -54,9 +54,6 @@ class Partition(Drill):
         stage.hold(0.5)
 
 
-PART = Partition()
-
-
 class PartitionStandby(Partition):
     """The primary stays in everybody's reach."""
 
@@ -72,9 +69,6 @@ class PartitionStandby(Partition):
     def react(self, stage: Stage) -> None:
         """Let clients go on without it."""
         stage.hold(_STANDBY_CUT_SECONDS)
-
-
-PARTS = PartitionStandby()
 
 
 class PartitionPeers(Partition):
@@ -94,9 +88,6 @@ class PartitionPeers(Partition):
         return "all nodes are on one machine"
 
 
-PARTP = PartitionPeers()
-
-
 class PartitionOneWay(PartitionPeers):
     """Who only counts what arrives takes the primary for a healthy one."""
 
@@ -108,9 +99,6 @@ class PartitionOneWay(PartitionPeers):
         """Cut one direction."""
         assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
         stage.cluster.runtime.deafen(stage.target)
-
-
-PARTO = PartitionOneWay()
 
 
 class PartitionClients(Drill):
@@ -142,9 +130,6 @@ class PartitionClients(Drill):
         stage.network.silent = ""
 
 
-PARTC = PartitionClients()
-
-
 class SlowNetwork(Drill):
     """Latency and lost packets, for the drill's clients alone."""
 
@@ -173,9 +158,6 @@ class SlowNetwork(Drill):
         stage.network.delay_seconds, stage.network.drop_every = 0.0, 0
 
 
-SLOW = SlowNetwork()
-
-
 class FlappingReplication(Drill):
     """The primary ends its WAL senders, and the standbys connect again."""
 
@@ -200,9 +182,6 @@ class FlappingReplication(Drill):
 
     def _end_senders(self, stage: Stage) -> int:
         return queries.end_senders(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
-
-
-FLAP = FlappingReplication()
 
 
 class ConnectionStorm(Drill):
@@ -249,4 +228,13 @@ class ConnectionStorm(Drill):
         queries.take_connections(endpoint, stage.cluster.accounts.application, stage.until_undone)
 
 
-STORM = ConnectionStorm()
+DRILLS = (
+    Partition(),
+    PartitionStandby(),
+    PartitionPeers(),
+    PartitionOneWay(),
+    PartitionClients(),
+    SlowNetwork(),
+    FlappingReplication(),
+    ConnectionStorm(),
+)

@@ -1,9 +1,9 @@
 """Drills without a failure: planned changes, and the null drill that measures the machine itself."""
 
+from haop.cluster.feature import planned_stop
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
-from haop.operations import planned_stop
 from haop.project import guard_hold
 from haop.system.progress import UNSEEN
 
@@ -26,9 +26,6 @@ class Nothing(Drill):
         stage.hold(5)
 
 
-NULLD = Nothing()
-
-
 class Switchover(Drill):
     """What `haop switchover` does."""
 
@@ -46,12 +43,9 @@ class Switchover(Drill):
         """Switch over; the guard is idle meanwhile."""
         with (
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
-            planned_stop.waiting_clients(stage.cluster, stage.note) as note,
+            planned_stop(stage.cluster, stage.note) as note,
         ):
             stage.cluster.engine.switchover(None).run(UNSEEN, note)
-
-
-SWITCHD = Switchover()
 
 
 class RollingRestart(Drill):
@@ -71,9 +65,9 @@ class RollingRestart(Drill):
         """Restart; the guard is idle meanwhile."""
         with (
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
-            planned_stop.waiting_clients(stage.cluster) as note,
+            planned_stop(stage.cluster) as note,
         ):
             stage.cluster.engine.restart(UNSEEN, rolling=True, note=note)
 
 
-ROLLD = RollingRestart()
+DRILLS = (Nothing(), Switchover(), RollingRestart())

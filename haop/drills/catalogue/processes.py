@@ -34,9 +34,6 @@ class Kill(Drill):
         stage.cluster.runtime.kill(stage.target)
 
 
-KILL = Kill()
-
-
 class Stop(Drill):
     """PostgreSQL's fast shutdown."""
 
@@ -49,9 +46,6 @@ class Stop(Drill):
     def inject(self, stage: Stage) -> None:
         """Stop it."""
         stage.cluster.runtime.stop(stage.target)
-
-
-STOP = Stop()
 
 
 class Crash(Drill):
@@ -78,9 +72,6 @@ class Crash(Drill):
         stage.bring_up()
 
 
-CRASH = Crash()
-
-
 class Pause(Drill):
     """Its processes are frozen, and continue later."""
 
@@ -102,9 +93,6 @@ class Pause(Drill):
         stage.hold(0.5)
 
 
-PAUSE = Pause()
-
-
 class OutOfMemory(Drill):
     """PostgreSQL then ends all sessions, and recovers in place: one of them may have damaged the shared memory."""
 
@@ -119,9 +107,6 @@ class OutOfMemory(Drill):
     def inject(self, stage: Stage) -> None:
         """Kill one of haop's own."""
         queries.kill_session(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
-
-
-OOM = OutOfMemory()
 
 
 class PowerCut(Drill):
@@ -142,9 +127,6 @@ class PowerCut(Drill):
     def react(self, stage: Stage) -> None:
         """Start them."""
         stage.bring_up()
-
-
-POWER = PowerCut()
 
 
 class Standby(Drill):
@@ -168,9 +150,6 @@ class Standby(Drill):
         stage.bring_up()
 
 
-STANDBY = Standby()
-
-
 class StartedByHand(Drill):
     """Two are in a hurry: the operator and the guard."""
 
@@ -188,9 +167,6 @@ class StartedByHand(Drill):
         stage.cluster.runtime.start(stage.cluster.services()[stage.target])
         stage.note("started by hand", stage.target)
         stage.bring_up()
-
-
-BYHAND = StartedByHand()
 
 
 class GuardKilled(Drill):
@@ -236,9 +212,6 @@ class GuardKilled(Drill):
         process.ensure(stage.cluster.project)
 
 
-GUARDK = GuardKilled()
-
-
 class EndpointKilled(Drill):
     """Every node is well, and no application that knows one host can write."""
 
@@ -278,4 +251,15 @@ class EndpointKilled(Drill):
         stage.cluster.runtime.start(stage.cluster.services()[_NAME])
 
 
-ENDK = EndpointKilled()
+DRILLS = (
+    Kill(),
+    Stop(),
+    Crash(),
+    Pause(),
+    OutOfMemory(),
+    PowerCut(),
+    Standby(),
+    StartedByHand(),
+    GuardKilled(),
+    EndpointKilled(),
+)

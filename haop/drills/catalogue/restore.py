@@ -50,9 +50,6 @@ class Restore(Drill):
         stage.ledger.restoration = restore(stage)
 
 
-DRILL = Restore()
-
-
 def restore(stage: Stage) -> Restoration:
     """Choose a position, let the clients write for another moment, then restore a copy that ends there."""
     primary = stage.ledger.old_primary
@@ -112,3 +109,6 @@ def _expected(ledger: Ledger, before: float, after: float) -> tuple[frozenset[in
         frozenset(each.id for each in writes if each.outcome is Outcome.ACKNOWLEDGED and each.ended <= before),
         frozenset(each.id for each in writes if each.begun >= after),
     )
+
+
+DRILLS = (Restore(),)

@@ -35,7 +35,7 @@ class PatroniEngine(PatroniNodes):
 
     promotes_itself = True
 
-    def check(self, services: Mapping[str, Service]) -> None:  # noqa: ARG002 - the protocol's signature
+    def check(self, services: Mapping[str, Service]) -> None:
         """A copy of another cluster has no primary of its own."""
         dynamic_configuration.require_unsealed(self)
 

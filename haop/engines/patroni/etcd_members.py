@@ -248,7 +248,7 @@ def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
 def has_data(nodes: PatroniNodes, name: str) -> bool:
     """Whether a member has something in its volume. Its host answers."""
     containers = nodes.hosts.containers(name)
-    return containers.inspect(name) is not None and containers.size(name, _DATA) is not None
+    return containers.inspect(name) is not None and containers.files.size(name, _DATA) is not None
 
 
 @contextmanager

@@ -60,7 +60,7 @@ class Rearrangement:
             own = deployment.read(self._nodes.project)
             deployment.write(self._nodes.project, deployment.parse(text).with_hosts(own.hosts))
 
-    def run(self, progress: Progress, note: Note) -> None:  # noqa: ARG002 - no drill measures it
+    def run(self, progress: Progress, note: Note) -> None:
         """Switch over, if necessary, and stop those nodes; `haop up` starts them at their new addresses."""
         nodes = self._nodes
         nodes.hosts.strays.record_hosts()
@@ -158,7 +158,7 @@ class Rearrangement:
         with suppress(HostSilent):
             containers = self._nodes.hosts.containers(service)
             found = containers.inspect(service)
-            if found and found["State"]["Running"] and (text := containers.read(service, FILES / file)):
+            if found and found["State"]["Running"] and (text := containers.files.read(service, FILES / file)):
                 return dict(json.loads(text))
         return None
 

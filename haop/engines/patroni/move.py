@@ -147,7 +147,7 @@ def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
             nodes.runtime.stop(name)
         nodes.runtime.stop(primary.name)
         path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
-        state = control.parse(nodes.hosts.containers(primary.name).read(primary.name, path) or b"")
+        state = control.parse(nodes.hosts.containers(primary.name).files.read(primary.name, path) or b"")
     if not state.clean:
         raise HaopError(f"{primary.name} did not shut down cleanly", hint="haop up; then repeat it")
     return state.checkpoint

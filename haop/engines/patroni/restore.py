@@ -33,7 +33,7 @@ def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]
     data = PurePosixPath(layout(nodes.spec.postgres).data)
     restored = data.with_name(f"{data.name}.{RESTORED}") / control.PATH
     aside = f"{data}.before-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}"
-    system = control.parse(nodes.hosts.containers(node).read(node, restored) or b"").system
+    system = control.parse(nodes.hosts.containers(node).files.read(node, restored) or b"").system
     plan = {"node": node, "primary": primary, "aside": aside, "system": system}
     client.write(nodes.voters(), nodes.project.tls, nodes.key("restoring"), plan)
     complete(nodes)

@@ -135,7 +135,7 @@ class Rejoin:
         require_standby(self._nodes, self._node)
         return Rejoining(f"start {self._node}; Patroni rewinds it if its timeline has diverged", rewinds=True)
 
-    def run(self, progress: Progress, note: Note) -> str:  # noqa: ARG002 - there is only one step
+    def run(self, progress: Progress, note: Note) -> str:
         """Start it, and wait until it streams."""
         self._nodes.runtime.resume(self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:

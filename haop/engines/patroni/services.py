@@ -7,17 +7,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop.backup.config import Archive
+from haop import features
 from haop.etcd import https
 from haop.model import admission, authentication
-from haop.model.authentication import METRICS, derived_password
 from haop.model.config.endpoint import EVERY_ADDRESS, WAIT_SECONDS
 from haop.model.config.hosts import ETCD_VERSION, PACES, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
-from haop.monitoring.config import GATHERED, Monitoring
-from haop.postgres import queries
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.system.resources import shipped
@@ -186,7 +183,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
         "nodes": [node.name for node in spec.nodes if spec.host_of(node.name) == host.name],
         "etcd": [f"https://{places.host(voter).address}:{places.etcd_port}" for voter in places.voters],
         "key": f"/haop/{spec.name}/leader",
-        **_metrics(spec, host, secrets),
+        **_of_features(spec, host, secrets),
     }
     files = {"watch.json": json.dumps(settings, indent=1), **_certificate(tls, name, host.address)}
     return Service(
@@ -199,34 +196,6 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
         listens_on=0,
         folders={host.socket: SOCKET},
     )
-
-
-def _metrics(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """What compose/patroni/metrics.py needs, if there is a Prometheus."""
-    if not isinstance(monitoring := spec.sidecars.get(Monitoring.name), Monitoring):
-        return {}
-    assert spec.places
-    archive = spec.sidecars.get(Archive.name)
-    settings: dict[str, Any] = {
-        "folder": f"/haop-metrics/{spec.name}/",
-        "nodes": {node.name: node.port for node in spec.nodes if spec.host_of(node.name) == host.name},
-        "query": queries.together(
-            vitals="vitals", checkpoints=queries.checkpoints(spec.postgres), slots="slots", archiver="archiver"
-        ),
-        "archive": Archive.name if archive and spec.host_of(Archive.name) == host.name else None,
-        "scheduled": isinstance(archive, Archive) and bool(archive.times),
-    }
-    if spec.host_of(Monitoring.name) == host.name:
-        places = {node.name: spec.places.host(spec.host_of(node.name)).address for node in spec.nodes}
-        measured = [*places, *({Archive.name} & spec.sidecars.keys())]
-        settings |= {
-            "port": monitoring.port + GATHERED,
-            "secret": derived_password(secrets.postgres_password, METRICS),
-            "rest": {node.name: f"https://{places[node.name]}:{https.port_of(node)}" for node in spec.nodes},
-            "watchers": {name: f"{WATCHER}{spec.host_of(name)}" for name in measured},
-            "sync": spec.durability is Durability.SYNC,
-        }
-    return {"metrics": settings}
 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
@@ -379,3 +348,9 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
             "parameters": {name: spec.parameters.get(name, value) for name, value in _SHARED.items()},
         },
     }
+
+
+def _of_features(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
+    """The settings that features add to those of a host's watcher."""
+    added = (module.settings(spec, host, secrets) for module in features.modules("watcher"))
+    return {key: value for settings in added for key, value in settings.items()}

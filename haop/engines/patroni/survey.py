@@ -173,7 +173,7 @@ def survey(nodes: PatroniNodes) -> Survey:
 
 def _data(nodes: PatroniNodes, name: str) -> Data | None:
     path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
-    if not (content := nodes.hosts.containers(name).read(name, path)):
+    if not (content := nodes.hosts.containers(name).files.read(name, path)):
         return None
     state = control.parse(content)
     timeline, last, complete = state.timeline, state.checkpoint, state.clean

@@ -52,20 +52,20 @@ class ArchivedWal:
         file = self._folder / path.name
         return file if self._data.holds(self._service, file) else file.with_name(f"{file.name}.partial")
 
-    def holds(self, name: str, path: PurePosixPath) -> bool:  # noqa: ARG002 - the protocol's signature
+    def holds(self, name: str, path: PurePosixPath) -> bool:
         """Whether it was received."""
         return self._data.holds(self._service, self._found(path))
 
-    def read(self, name: str, path: PurePosixPath) -> bytes | None:  # noqa: ARG002 - the protocol's signature
+    def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """A history file."""
         if path == control.PATH:  # asked for if the next segment is missing
             raise HaopError("the archive has less WAL than the standby")
         return self._data.read(self._service, self._found(path))
 
-    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:  # noqa: ARG002 - the protocol's signature
+    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a segment."""
         return self._data.pieces(self._service, self._found(path), offset)
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:  # noqa: ARG002 - the protocol's signature
+    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Give the standby's server access."""
         return self._data.lend(self._service, [self._found(path) for path in files], to)

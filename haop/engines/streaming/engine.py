@@ -29,15 +29,15 @@ class StreamingEngine(Members):
     def check(self, services: Mapping[str, Service]) -> None:
         """It can make every change."""
 
-    def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:  # noqa: ARG002 - it is the servers, and no more
+    def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:
         """None."""
         return ()
 
-    def alone(self, command: str) -> AbstractContextManager[None]:  # noqa: ARG002 - it has one machine
+    def alone(self, command: str) -> AbstractContextManager[None]:
         """Nothing: the project's own lock is enough."""
         return nullcontext()
 
-    def pause(self, *, on: bool) -> None:  # noqa: ARG002 - there is nothing to pause
+    def pause(self, *, on: bool) -> None:
         """Refuse: the guard fails over."""
         raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
 
@@ -89,7 +89,7 @@ class StreamingEngine(Members):
         """The node keeps its old data until the clone is complete."""
         return Rebuild(self, node)
 
-    def begin_again(self, node: str, primary: str) -> None:  # noqa: ARG002 - they are the same
+    def begin_again(self, node: str, primary: str) -> None:
         """The other nodes start only as clones. If haop is killed meanwhile, `haop up` completes it."""
         for other in (each.name for each in self.spec.nodes if each.name != node):
             if self.runtime.state(other).state is not State.ABSENT:
@@ -154,7 +154,7 @@ class Rejoin:
         """Whether the node can follow, or is rewound."""
         return rejoin.plan_rejoin(self._members, self._members.observe(), self._node)
 
-    def run(self, progress: Progress, note: Note) -> str:  # noqa: ARG002 - its notes say more than a step would
+    def run(self, progress: Progress, note: Note) -> str:
         """Rejoin. Returns what the node script decided."""
         begun = SYSTEM_CLOCK.now()
         rejoin.rejoin(self._members, self._node, note)

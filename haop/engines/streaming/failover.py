@@ -95,7 +95,7 @@ class Failover:
         """See `plan`."""
         return plan(self._members, self._members.observe(self._silent), self._to, self._policy)
 
-    def run(self, progress: Progress, note: Note) -> Promotion:  # noqa: ARG002 - its notes say more than a step would
+    def run(self, progress: Progress, note: Note) -> Promotion:
         """Fence, salvage, promote, and repoint the other standbys. Returns what was done.
 
         Args:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
+from haop.model.config.endpoint import ProxySpec
 from haop.model.config.table import Table
 from haop.model.service import Endpoint, Service
 
@@ -30,7 +31,7 @@ class Surroundings:
 
 
 class Sidecar:
-    """A service beside the nodes. Each kind is a frozen dataclass in `haop/sidecars/`, listed in the registry."""
+    """An additional service. Each kind is a frozen dataclass in a feature's `config.py`, listed in its `SIDECARS`."""
 
     name: ClassVar[str]  # of its table, its service and its container
     table: ClassVar[str] = ""  # if it shares that of another
@@ -39,6 +40,7 @@ class Sidecar:
     everywhere: ClassVar[bool] = False  # of a cluster over several hosts: one on each, named after it
     settles: ClassVar[bool] = False  # there it can be on another host than the others
     serves: ClassVar[bool] = True  # clients of the cluster notice its restart
+    scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
     logs_as_node: ClassVar[bool] = False  # its log has PostgreSQL's format: `haop logs` shows it
@@ -64,7 +66,7 @@ class Sidecar:
         raise NotImplementedError
 
     @classmethod
-    def of_new_cluster(cls, free_port: Callable[[int], int]) -> Self | None:  # noqa: ARG003 - subclasses use it
+    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
         """The default that `haop init` writes to `haop.toml`; None if it adds none."""
         return None
 
@@ -104,6 +106,11 @@ class Sidecar:
     def wal(self) -> PurePosixPath | None:
         """The folder with the cluster's WAL, as its service sees it; None: it receives none."""
         return None
+
+    @property
+    def template_values(self) -> Mapping[str, object]:
+        """What its `templates` need in addition to the values of the cluster."""
+        return {}
 
     @property
     def folders(self) -> Mapping[str, str]:

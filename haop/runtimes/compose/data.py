@@ -28,31 +28,31 @@ class ContainerData:
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """A file of the data directory."""
         self._ensure_access(name)
-        return self._containers.read(name, self._stack.data / path)
+        return self._containers.files.read(name, self._stack.data / path)
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on."""
         self._ensure_access(name)
-        return self._containers.pieces(name, self._stack.data / path, offset)
+        return self._containers.files.pieces(name, self._stack.data / path, offset)
 
     def holds(self, name: str, path: PurePosixPath) -> bool:
         """Whether the file exists."""
         self._ensure_access(name)
-        return self._containers.size(name, self._stack.data / path) is not None
+        return self._containers.files.size(name, self._stack.data / path) is not None
 
     def _ensure_access(self, name: str) -> None:
         """Create the container if haop needs it: Docker gives access to files only through a container."""
-        if not self._containers.host_volume(name, self._stack.data):
+        if not self._containers.files.host_volume(name, self._stack.data):
             self._stack.making.ensure(name)
 
     def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Copy the files to a folder beside the other node's data."""
-        self._containers.copy(name, [self._stack.data / file for file in files], to, self._lent)
+        self._containers.files.copy(name, [self._stack.data / file for file in files], to, self._lent)
         return self._lent
 
     def take_back(self, to: str) -> None:
         """Remove them with a program in that node's container."""
-        if self._containers.inspect(to) and self._containers.size(to, self._lent) is not None:
+        if self._containers.inspect(to) and self._containers.files.size(to, self._lent) is not None:
             self._containers.execute(to, "rm", "-rf", str(self._lent))
 
     def collect(self, name: str, into: Path) -> Sequence[str]:

@@ -34,16 +34,18 @@ class ContainerFence:
         return self._has_marker(name) and fence_marker.keeps_back(self.word(name))
 
     def _has_marker(self, name: str) -> bool:
-        return self._containers.size(name, self._marker) is not None
+        return self._containers.files.size(name, self._marker) is not None
 
     def word(self, name: str) -> str:
         """The text of the marker; "" if there is none."""
-        size = self._containers.size(name, self._marker)
+        size = self._containers.files.size(name, self._marker)
         if size is None:  # the usual case, ten times as fast as reading
             return ""
         if size > fence_marker.BYTES_AT_MOST:
             return fence_marker.UNKNOWN
-        return fence_marker.parse((self._containers.read(name, self._marker) or b"").decode(errors="replace").strip())
+        return fence_marker.parse(
+            (self._containers.files.read(name, self._marker) or b"").decode(errors="replace").strip()
+        )
 
     def fence(self, name: str, *, damaged: bool) -> None:
         """Disable restarts, kill the container, write the marker, flush it: in this order, each verified.
@@ -64,7 +66,7 @@ class ContainerFence:
         """
         if not self._containers.are_shown(self._peers(name)) or not self._containers.has_lost_its_first_process(name):
             return False
-        if not self._containers.host_volume(name, self._marker):
+        if not self._containers.files.host_volume(name, self._marker):
             return False
         self._mark_fenced(name, damaged=False)
         return self._is_dead(name)  # Docker may have restarted it before the marker was there
@@ -130,7 +132,7 @@ class ContainerFence:
         A file cannot be removed from a stopped container. So a node without a marker, a standby, gets "rejoin".
         """
         word = self.word(name)
-        if fence_marker.is_rebuild(word) and self._containers.size(name, self._replaced) is None:
+        if fence_marker.is_rebuild(word) and self._containers.files.size(name, self._replaced) is None:
             self._mark(name, fence_marker.before_rebuild(word) or fence_marker.REJOIN)
 
     def _kill(self, name: str) -> None:
@@ -144,7 +146,7 @@ class ContainerFence:
     def _mark(self, name: str, word: str) -> None:
         """Write the marker, flush it and verify it. If haop cannot flush it, `sync` in another container does."""
         with self._writing:
-            flushed = self._containers.write(name, self._marker, f"{word}\n", self._room)
+            flushed = self._containers.files.write(name, self._marker, f"{word}\n", self._room)
         if not flushed:
             self._flush(self._peers(name))
         if self.word(name) != word:
@@ -153,12 +155,12 @@ class ContainerFence:
 
     def _seal(self, name: str) -> None:
         """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
-        if self._containers.size(name, self._data / "PG_VERSION") is None:
+        if self._containers.files.size(name, self._data / "PG_VERSION") is None:
             return
         try:
             with self._writing:
-                self._containers.ensure(name, self._data / fence_marker.CONF, fence_marker.line(name))
-                self._containers.ensure(
+                self._containers.files.ensure(name, self._data / fence_marker.CONF, fence_marker.line(name))
+                self._containers.files.ensure(
                     name, self._data / fence_marker.NOTE, fence_marker.note(name, self._marker.name)
                 )
         except HaopError as error:

@@ -101,8 +101,8 @@ def check_data(
         if not found or found["State"]["Running"]:
             continue
         place_data(spec, containers, node.name, data, step)
-        ours = (containers.read(node.name, cluster / "system_identifier") or b"").decode(errors="replace").strip()
-        control = containers.read(node.name, data / "global" / "pg_control") or b""
+        ours = (containers.files.read(node.name, cluster / "system_identifier") or b"").decode(errors="replace").strip()
+        control = containers.files.read(node.name, data / "global" / "pg_control") or b""
         system = int.from_bytes(control[:8], sys.byteorder) if len(control) >= 8 else 0
         if ours and system and str(system) != ours:
             volume = node.volume or f"{spec.name}_{node.name}"
@@ -269,7 +269,7 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
 
 def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
     """Refuse a data directory of another major version. Returns whether it states its version."""
-    version = (containers.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
+    version = (containers.files.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
     if version and version != str(spec.postgres):
         volume = spec.node(name).volume or f"{spec.name}_{name}"
         raise Refused(
@@ -285,4 +285,4 @@ def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pure
     mount = PurePosixPath(layout(spec.postgres).mount)
     layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)
     places = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
-    return next((place for place in places if containers.size(name, place / "PG_VERSION") is not None), None)
+    return next((place for place in places if containers.files.size(name, place / "PG_VERSION") is not None), None)

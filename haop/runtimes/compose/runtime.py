@@ -20,8 +20,7 @@ from haop.errors import HaopError
 from haop.model import authentication, session
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
-from haop.monitoring.config import SOCKET, Monitoring
-from haop.project import Project
+from haop.project import STATE, Project
 from haop.runtimes import fence_marker
 from haop.runtimes.base import STOP_SECONDS, Step
 from haop.runtimes.compose import logs as container_logs
@@ -35,6 +34,7 @@ if TYPE_CHECKING:
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
+_IN_STATE = f"../{STATE}/"  # as compose.yaml names a folder of .haop
 _GRACE_SECONDS = 10  # Docker's default
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
@@ -162,10 +162,12 @@ class ComposeRuntime:
         """Write the files below `.haop/secrets` that compose.yaml mounts, and label haop's mounts for SELinux."""
         state = self.stack.project.state
         secret_files.write(state / "secrets", services)
-        if Monitoring.name in services and not (folder := (state / SOCKET).parent).exists():
+        mounted = [path for service in services.values() for path in service.folders if path.startswith(_IN_STATE)]
+        folders = [state / path.removeprefix(_IN_STATE) for path in mounted]
+        for folder in (folder for folder in folders if not folder.exists()):
             folder.mkdir()
-            folder.chmod(0o755)  # whatever the umask is: its user is none of this machine
-        share((self.stack.project.stack, state / "secrets", (state / SOCKET).parent))
+            folder.chmod(0o755)  # whatever the umask is: the container's user is not a user of this machine
+        share((self.stack.project.stack, state / "secrets", *folders))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers; running containers are not changed."""
@@ -335,7 +337,6 @@ class ComposeRuntime:
 
     def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
         """Through `docker exec`; the script uses the passwords in the container."""
-
         if self.state(name).state is not State.RUNNING:
             raise HaopError(f"{name} is not running", hint="haop status")
         return argv(

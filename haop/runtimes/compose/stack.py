@@ -21,7 +21,6 @@ from haop.runtimes.compose.fence import ContainerFence
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from haop.docker.compose import Compose
     from haop.docker.containers import Containers
 
 if TYPE_CHECKING:
@@ -55,7 +54,6 @@ class ContainerMaking:
 
     def all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
         """Create missing containers, recreate outdated stopped ones; returns the outdated ones that are running."""
-
         if self._spec.guests:
             self._containers.ensure_network(self._spec.name)
         services = {name: service for name, service in services.items() if not service.is_guest}
@@ -93,8 +91,8 @@ class ContainerMaking:
         """
         mount = layout(self._spec.postgres).mount
         for name in (name for name in names if is_node(self._spec, name)):
-            links = self._containers.links(name, self._data / "pg_tblspc")
-            if wal := self._containers.link(name, self._data / "pg_wal"):
+            links = self._containers.files.links(name, self._data / "pg_tblspc")
+            if wal := self._containers.files.link(name, self._data / "pg_wal"):
                 links = {**links, "pg_wal": wal}
             for link, path in links.items():
                 if not PurePosixPath(path).is_relative_to(mount):

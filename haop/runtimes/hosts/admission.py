@@ -52,10 +52,10 @@ def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence
 
     def write(stack: HostStack) -> None:
         for node in _created(project, stack):
-            if not (settings := stack.containers.read(node, FILES / PATRONI)):
+            if not (settings := stack.containers.files.read(node, FILES / PATRONI)):
                 continue
             if (before := stack.admitted(node)) != admitted:
-                stack.containers.put(node, FILES, packed({admission.FILE: admission.written(admitted)}, 0))
+                stack.containers.files.put(node, FILES, packed({admission.FILE: admission.written(admitted)}, 0))
             lines = admission.lines(admitted, places)
             if lines != admission.lines(before, places) or not all(line.encode() in settings for line in lines):
                 stack.amend(node, PATRONI, lambda text: admission.applied(text, admitted, places))
@@ -89,7 +89,7 @@ def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str])
         return
 
     def is_written() -> bool:
-        rules = stack.containers.read(node, path)
+        rules = stack.containers.files.read(node, path)
         return rules is None or all(line.encode() in rules for line in lines)
 
     with suppress(HaopError):  # it has just ended, or waits for etcd

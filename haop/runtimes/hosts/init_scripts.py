@@ -38,7 +38,7 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
             if spec.compose.init_scripts and found and (failed or not found["State"]["Running"]):
                 _upload(project.root / spec.compose.init_scripts, stack.containers, node)
             if failed:
-                stack.containers.put(node, FAILURE.parent, packed({FAILURE.name: ""}, _POSTGRES, 0o600))
+                stack.containers.files.put(node, FAILURE.parent, packed({FAILURE.name: ""}, _POSTGRES, 0o600))
 
     on_each(stacks, look)
     if not filled:
@@ -47,13 +47,13 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
 
 def failure(project: Project, containers: "Containers", node: str) -> str | None:
     """Why a node could not make a new cluster; None if it has not failed, or has data."""
-    if not containers.inspect(node) or not containers.size(node, FAILURE) or _has_data(project, containers, node):
+    if not containers.inspect(node) or not containers.files.size(node, FAILURE) or _has_data(project, containers, node):
         return None
-    return (containers.read(node, FAILURE) or b"").decode(errors="replace").strip()
+    return (containers.files.read(node, FAILURE) or b"").decode(errors="replace").strip()
 
 
 def _has_data(project: Project, containers: "Containers", node: str) -> bool:
-    return containers.size(node, PurePosixPath(layout(project.spec.postgres).data) / "PG_VERSION") is not None
+    return containers.files.size(node, PurePosixPath(layout(project.spec.postgres).data) / "PG_VERSION") is not None
 
 
 def _upload(folder: Path, containers: "Containers", node: str) -> None:
@@ -74,4 +74,4 @@ def _upload(folder: Path, containers: "Containers", node: str) -> None:
         except OSError as error:
             raise Refused(f"cannot copy {error.filename or folder}: {error.strerror}", hint=hint) from error
         file.seek(0)
-        containers.put(node, PurePosixPath("/"), file)
+        containers.files.put(node, PurePosixPath("/"), file)

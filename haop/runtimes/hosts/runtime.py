@@ -110,7 +110,7 @@ class HostsRuntime(BreakableHosts):
         """Those of `haop.toml`; `admit` adds the operators on the hosts."""
         return admission.named(self._places)
 
-    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:  # noqa: ARG002 - the same for both
+    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The address of its host, with its own port."""
         return Endpoint(self._stack(name).host.address, self._spec.node(name).port)
 
@@ -277,7 +277,7 @@ class HostsRuntime(BreakableHosts):
     def _has_database(self, stack: HostStack, name: str) -> bool:
         """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""
         version = PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
-        return name in self._nodes_of(stack) and stack.containers.size(name, version) is not None
+        return name in self._nodes_of(stack) and stack.containers.files.size(name, version) is not None
 
     def start(self, service: Service) -> None:
         """Start the container. From now on Docker restarts it."""
@@ -319,11 +319,11 @@ class HostsRuntime(BreakableHosts):
         else:
             yield from logs.merged(present, follow=follow, since=since)
 
-    def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:  # noqa: ARG002
+    def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """Not yet: no guard runs over several hosts."""
         raise HaopError("exits over several hosts are not observed", hint="haop status")
 
-    def frozen(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+    def frozen(self, name: str) -> bool:
         """False: its kernel is another one."""
         return False
 

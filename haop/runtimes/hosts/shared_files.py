@@ -35,7 +35,7 @@ def fetch(stack: HostStack, node: str) -> Shared | None:
     Raises:
         HaopError: the host does not answer.
     """
-    text = stack.containers.read(node, FILES / _DOCUMENT) if stack.containers.inspect(node) else None
+    text = stack.containers.files.read(node, FILES / _DOCUMENT) if stack.containers.inspect(node) else None
     return _parsed(json.loads(text)) if text else None
 
 
@@ -85,7 +85,7 @@ def share(stack: HostStack, project: Project, node: str) -> None:
     """Write them beside a node, unless they are there."""
     shared = _known(project) or Shared(1, _own(project))
     if fetch(stack, node) != shared:
-        stack.containers.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
+        stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
 
 
 def _own(project: Project) -> dict[str, str]:

@@ -133,8 +133,8 @@ class HostStack:
     def remember_etcd(self) -> None:
         """Write the version of its member of etcd into that member's volume, which outlives the container."""
         member, record = f"{VOTER}{self.host.name}", RECORD
-        if (had := known(self.containers, member)) and self.containers.read(member, record) != had.encode():
-            self.containers.put(member, record.parent, packed({record.name: had}, 0))
+        if (had := known(self.containers, member)) and self.containers.files.read(member, record) != had.encode():
+            self.containers.files.put(member, record.parent, packed({record.name: had}, 0))
 
     def create(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
@@ -154,7 +154,7 @@ class HostStack:
 
     def admitted(self, node: str) -> admission.Admitted:
         """The addresses that a node admits beside those of `haop.toml`. It has a container."""
-        return admission.parsed(self.containers.read(node, FILES / admission.FILE))
+        return admission.parsed(self.containers.files.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
@@ -165,20 +165,20 @@ class HostStack:
         if service.kind is Kind.NODE:
             secrets[PATRONI] = admission.applied(secrets[PATRONI], self.admitted(service.name), self._places)
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
-        if self.containers.read(service.name, FILES / _DIGEST) == digest.encode():
+        if self.containers.files.read(service.name, FILES / _DIGEST) == digest.encode():
             return False
         owner = _owner(service.user)
-        self.containers.put(service.name, FILES, packed(shared, owner, 0o444))
-        self.containers.put(service.name, FILES, packed({**secrets, _DIGEST: digest}, owner))
+        self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
+        self.containers.files.put(service.name, FILES, packed({**secrets, _DIGEST: digest}, owner))
         return True
 
     def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
         """Change one of the files that `provide` has written; its next call writes them all again."""
-        found, content = self.containers.inspect(service), self.containers.read(service, FILES / file)
+        found, content = self.containers.inspect(service), self.containers.files.read(service, FILES / file)
         if not found or not content:
             raise HaopError(f"{service} has no file {FILES / file}", hint="haop up")
         changed = {_DIGEST: "", file: change(content.decode())}
-        self.containers.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
+        self.containers.files.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
 
 
 def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostSilent]:
@@ -234,7 +234,7 @@ def known(containers: "Containers", member: str) -> str | None:
     """The highest version that a member has had; None if it has no container, without which its volume is closed."""
     if not (found := containers.inspect(member)):
         return None
-    return newest([found["Config"]["Image"], (containers.read(member, RECORD) or b"").decode()])
+    return newest([found["Config"]["Image"], (containers.files.read(member, RECORD) or b"").decode()])
 
 
 def require_not_older(member: str, had: str | None, wanted: str) -> None:

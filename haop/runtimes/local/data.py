@@ -1,4 +1,8 @@
-"""The folders below `.haop/local/`: each node's data, fence marker, log and secrets."""
+"""The folders below `.haop/local/`: each node's data, fence marker, log and secrets.
+
+They belong to the servers' user, who can replace any file with a link, a pipe or a huge file. So haop as root uses only
+that user's rights there. Files that haop must be able to trust are elsewhere.
+"""
 
 import fcntl
 import logging
@@ -28,12 +32,6 @@ LOG = "log"  # what the node script and the server print
 _CHUNK = 2**17
 
 _SEGMENTS = Path("/proc/sysvipc/shm")  # Linux only
-
-
-# The folders below `.haop/local/`: each node's data, fence marker, log and secrets.
-#
-# They belong to the servers' user, who can replace any file with a link, a pipe or a huge file. So haop as root uses only
-# that user's rights there. Files that haop must be able to trust are elsewhere.
 
 
 class LocalFolders:
@@ -272,7 +270,7 @@ class LocalData:
         """Whether the data directory has the file."""
         return self._folders.holds(name, path)
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:  # noqa: ARG002 - the protocol's signature
+    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Nothing to copy: all servers run as the same user and can read the original files."""
         return PurePosixPath(self._folders.data(name) / files[0].parent)
 
@@ -315,7 +313,7 @@ class LocalData:
             hint = "do not promote another node while it is running"
             raise HaopError(f"cannot fence {name}: it is still running", hint=hint)
 
-    def fence_dead(self, name: str) -> bool:  # noqa: ARG002 - the protocol's signature
+    def fence_dead(self, name: str) -> bool:
         """False: `fence` waits for nothing but the kernel anyway."""
         return False
 

@@ -69,7 +69,7 @@ class LocalRuntime:
         """Only the loopback address."""
         return (f"{_HOST}/32",)
 
-    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:  # noqa: ARG002 - peers use the same address
+    def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The loopback address and the node's port."""
         return Endpoint(_HOST, self._spec.node(name).port)
 
@@ -97,7 +97,7 @@ class LocalRuntime:
         for service in services.values():
             self._folders.prepare(service)
 
-    def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:  # noqa: ARG002 - too short to report progress
+    def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Create only the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
         self.provide(services)
         _ = self._bindir

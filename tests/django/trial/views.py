@@ -56,7 +56,7 @@ def can_save(request: HttpRequest) -> HttpResponse:
 
 @method_decorator(reads_from_replica, name="dispatch")
 class Report(View):
-    def get(self, request: HttpRequest) -> HttpResponse:  # noqa: ARG002 - Django's signature
+    def get(self, request: HttpRequest) -> HttpResponse:
         return JsonResponse(look())
 
 

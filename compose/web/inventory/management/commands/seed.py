@@ -61,7 +61,7 @@ class Command(BaseCommand):
 
     help = __doc__
 
-    def handle(self, *args: Any, **options: Any) -> None:  # noqa: ARG002 - Django's signature
+    def handle(self, *args: Any, **options: Any) -> None:
         """Create everything in one transaction."""
         with transaction.atomic():
             with connections["default"].cursor() as cursor:  # two containers may start at once

@@ -3,22 +3,26 @@
 import csv
 import logging
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
-from haop.cluster import Cluster, access
-from haop.engines.base import Note, ignored
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.engines.base import Note
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint, Service, State
-from haop.pooler.config import poolers
+from haop.model.status import ClusterStatus
+from haop.pooler.config import Pooler, poolers
 from haop.postgres import roles
 from haop.postgres.connection import Login, connected
+from haop.postgres.errors import Unanswered
 from haop.postgres.queries import query
 from haop.runtimes.base import Repeatable
+from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -27,6 +31,59 @@ _PREPARES_SINCE = (1, 21)  # templates/pooler.sh.j2 has it, too
 
 _NO_NAME = re.compile(r'\b\d|[^\w .,;*()"=]')
 _HEAD = 60  # characters
+
+
+class PoolerFeature(Feature):
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Create what it needs on the primary, and wait until it leads there."""
+        if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
+            password = derived_password(cluster.secrets.postgres_password, POOLER)
+            _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
+            with suppress(DeadlineExceeded):  # then `haop status` says why
+                wait_until(
+                    lambda: all(found.severity is Severity.INFO for found in _access(cluster, primary.name)),
+                    deadline=_READY_SECONDS,
+                    pause=0.1,
+                    waiting_for="the pooler",
+                )
+
+    def warnings(self, cluster: Cluster) -> tuple[Finding, ...]:
+        """The `version_findings` of the running pooler."""
+        try:
+            return version_findings(version(cluster))
+        except HaopError:  # `haop status` reports a pooler that does not run
+            return ()
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
+        return _access(cluster, status.primary.name) if status.primary else ()
+
+    @contextmanager
+    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, patient: bool) -> Iterator[Note]:
+        """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then."""
+        if not (found := Pooled.of(cluster)):
+            yield note
+            return
+
+        def tell(event: str, node: str) -> None:
+            if event == "stopping":
+                with ThreadPoolExecutor(len(found), thread_name_prefix="pooler") as pool:
+                    try:
+                        [*pool.map(lambda pooled: pooled.hold(force=force), found)]
+                    except HaopError:
+                        if patient:
+                            raise
+            note(event, node)
+
+        try:
+            yield tell
+        except BaseException:  # whoever is the primary now gets them
+            for pooled in found:
+                with suppress(HaopError):
+                    pooled.resume()
+            raise
+
+
+FEATURE = PoolerFeature()
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,14 +164,6 @@ def version_findings(package: str) -> tuple[Finding, ...]:
     )
 
 
-def findings(cluster: Cluster) -> tuple[Finding, ...]:
-    """The `version_findings` of the running pooler."""
-    try:
-        return version_findings(version(cluster))
-    except HaopError:  # `haop status` reports a pooler that does not run
-        return ()
-
-
 def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
     """The rows of PgBouncer's SHOW POOLS but that of its console, each with the name of its `pooler`, if it answers."""
     rows: list[Mapping[str, str]] = []
@@ -125,55 +174,6 @@ def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
     return tuple(rows)
 
 
-def prepare(cluster: Cluster) -> None:
-    """Create what it needs on the primary, and wait until it leads there."""
-    if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
-        password = derived_password(cluster.secrets.postgres_password, POOLER)
-        _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
-        with suppress(DeadlineExceeded):  # then `haop status` says why
-            wait_until(
-                lambda: all(found.severity is Severity.INFO for found in access.through_pooler(cluster, primary.name)),
-                deadline=_READY_SECONDS,
-                pause=0.1,
-                waiting_for="the pooler",
-            )
-
-
-@contextmanager
-def waiting_clients(
-    cluster: Cluster, note: Note = ignored, *, force: bool = False, patient: bool = True
-) -> Iterator[Note]:
-    """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then.
-
-    Args:
-        cluster: the cluster.
-        note: gets the events, too.
-        force: whether to end the transactions that last.
-        patient: whether such a transaction prevents the stop; otherwise no client waits.
-    """
-    if not (found := Pooled.of(cluster)):
-        yield note
-        return
-
-    def tell(event: str, node: str) -> None:
-        if event == "stopping":
-            with ThreadPoolExecutor(len(found), thread_name_prefix="pooler") as pool:
-                try:
-                    [*pool.map(lambda pooled: pooled.hold(force=force), found)]
-                except HaopError:
-                    if patient:
-                        raise
-        note(event, node)
-
-    try:
-        yield tell
-    except BaseException:  # whoever is the primary now gets them
-        for pooled in found:
-            with suppress(HaopError):
-                pooled.resume()
-        raise
-
-
 def _prepare_server(primary: Endpoint, admin: Login, database: str, password: str) -> None:
     """Create the role and its function in a database, and set its password. Safe to call twice.
 
@@ -182,7 +182,7 @@ def _prepare_server(primary: Endpoint, admin: Login, database: str, password: st
     """
     with connected(primary, replace(admin, database=database)) as link:
         link.execute("SET synchronous_commit = local")
-        link.execute(query("pooler"))
+        link.execute(query("pooler/pooler"))
         roles.ensure_passwords(link, {POOLER: password})
 
 
@@ -224,3 +224,38 @@ def _head(statement: str) -> str:
     line = " ".join(statement.split())
     head = _NO_NAME.split(line, maxsplit=1)[0][:_HEAD]
     return head if head == line else f"{head}..."
+
+
+def _access(cluster: Cluster, primary: str) -> Iterator[Finding]:
+    """PgBouncer may run and be paused, refuse the application, or have lost the primary."""
+    spec = cluster.project.spec
+    if not poolers(spec.sidecars):
+        return
+    with suppress(Unanswered):  # a finding of its own
+        if is_superuser(cluster.runtime.endpoint(primary), cluster.accounts.admin, spec.owner):
+            yield Finding(
+                code="pooler-superuser",
+                severity=Severity.INFO,
+                message=f"{spec.owner} cannot use the pooler: it is a superuser",
+                hint="connect to the endpoint (haop dsn --route endpoint) or to the nodes (haop dsn)",
+            )
+            return
+    if not isinstance(pooler := spec.sidecars.get(Pooler.name), Pooler):
+        return  # over several hosts each listens on its own loopback interface
+    if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
+        return  # a finding of its own
+    try:
+        if not roles.is_read_only(
+            Endpoint("127.0.0.1", pooler.port), replace(cluster.accounts.application, pooled=True)
+        ):
+            return
+        why = "it leads to a standby"
+    except Unanswered as error:
+        why = error.message
+    yield Finding(
+        code="pooler-refused",
+        severity=Severity.ERROR,
+        node=Pooler.name,
+        message=f"the application cannot write through the pooler: {why}",
+        hint=f"create what it needs: haop up; see why: haop logs --node {Pooler.name}",
+    )

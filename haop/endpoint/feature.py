@@ -2,17 +2,21 @@
 
 import logging
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
 from haop.cluster import Cluster
+from haop.cluster.feature import Feature
 from haop.endpoint import findings
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint
-from haop.engines.base import Note
+from haop.engines.base import Note, Promotion
 from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.finding import Finding
 from haop.model.service import State
+from haop.model.status import ClusterStatus
 from haop.runtimes.base import Repeatable
 from haop.runtimes.local.processes import port_holder
+from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -23,56 +27,65 @@ _LOOK_SECONDS, _LONGEST_PAUSE = 1.0, 60.0
 _STOPPED_BY_HAND = "exit code 0"
 
 
-def check(cluster: Cluster) -> None:
-    """With processes, refuse what would keep it from starting. For containers their runtime does that.
+class EndpointFeature(Feature):
+    def before_up(self, cluster: Cluster) -> None:
+        """With processes, refuse what would keep it from starting. For containers their runtime does that.
 
-    Raises:
-        Refused: HAProxy is not installed, or a port is in use.
-    """
-    spec = cluster.project.spec
-    if not spec.endpoint or spec.in_containers:
-        return
-    if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
-        hint = "install it (Debian: apt-get install haproxy), or remove [endpoint] from haop.toml"
-        raise Refused("[endpoint] needs haproxy, which is not installed", hint=hint)
-    for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
-        port = spec.sidecars[name].port
-        if cluster.runtime.state(name).state is State.ABSENT and (holder := port_holder(port)):
-            hint = "stop it, or set another port under [endpoint] in haop.toml"
-            raise Refused(f"port {port} of {name} is in use by {holder}", hint=hint)
+        Raises:
+            Refused: HAProxy is not installed, or a port is in use.
+        """
+        spec = cluster.project.spec
+        if not spec.endpoint or spec.in_containers:
+            return
+        if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
+            hint = "install it (Debian: apt-get install haproxy), or remove [endpoint] from haop.toml"
+            raise Refused("[endpoint] needs haproxy, which is not installed", hint=hint)
+        for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
+            port = spec.sidecars[name].port
+            if cluster.runtime.state(name).state is State.ABSENT and (holder := port_holder(port)):
+                hint = "stop it, or set another port under [endpoint] in haop.toml"
+                raise Refused(f"port {port} of {name} is in use by {holder}", hint=hint)
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""
+        if not _is_running(cluster, PrimaryEndpoint.name):
+            return
+        accept_older_timeline(cluster)
+        with suppress(DeadlineExceeded):  # then `haop status` says why
+            wait_until(
+                lambda: not findings.problem(cluster), deadline=_READY_SECONDS, pause=0.1, waiting_for="the endpoint"
+            )
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
+        return findings.findings(cluster, status)
+
+    def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
+        if promotion.reinstated:
+            accept_older_timeline(cluster)
+
+    @contextmanager
+    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, patient: bool) -> Iterator[Note]:
+        """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
+
+        def tell(event: str, node: str) -> None:
+            if event == "stopping":
+                _run_command(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
+            note(event, node)
+
+        try:
+            yield tell
+        except BaseException:  # the primary may not have been stopped
+            _run_command(cluster, PrimaryEndpoint.name, "resume")
+            raise
 
 
-def await_primary(cluster: Cluster) -> None:
-    """Wait until it leads to the primary. That may be on an older timeline, if an operator has given up a newer one."""
-    if not _is_running(cluster, PrimaryEndpoint.name):
-        return
-    accept_older_timeline(cluster)
-    with suppress(DeadlineExceeded):  # then `haop status` says why
-        wait_until(
-            lambda: not findings.problem(cluster), deadline=_READY_SECONDS, pause=0.1, waiting_for="the endpoint"
-        )
+FEATURE = EndpointFeature()
 
 
 def accept_older_timeline(cluster: Cluster) -> None:
     """For after haop has made sure that there is only one primary."""
     for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
         _run_command(cluster, name, "forget")
-
-
-@contextmanager
-def waiting_clients(cluster: Cluster, note: Note) -> Iterator[Note]:
-    """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
-
-    def tell(event: str, node: str) -> None:
-        if event == "stopping":
-            _run_command(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
-        note(event, node)
-
-    try:
-        yield tell
-    except BaseException:  # the primary may not have been stopped
-        _run_command(cluster, PrimaryEndpoint.name, "resume")
-        raise
 
 
 def _is_running(cluster: Cluster, name: str) -> bool:

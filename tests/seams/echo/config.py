@@ -33,3 +33,6 @@ class Echo(Sidecar):
             listens_on=7,
             environment={"NODES": ",".join(around.nodes)},
         )
+
+
+SIDECARS = (Echo,)

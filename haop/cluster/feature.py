@@ -1,0 +1,76 @@
+"""The hooks through which commands call features without naming them; `haop/features.py` lists the features."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+
+from haop.cluster import Cluster
+from haop.engines.base import Note, Promotion, ignored
+from haop.features import modules
+from haop.model.finding import Finding
+from haop.model.status import ClusterStatus
+from haop.system.progress import Progress
+
+
+class Feature:
+    """Each hook does nothing by default. It is called whether `haop.toml` enables the feature or not."""
+
+    def before_up(self, cluster: Cluster) -> None:
+        """Raise `Refused` if the feature could not start. Changes nothing."""
+
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """Called by `haop up` once the containers exist; `orphans` are the services that left `haop.toml`."""
+
+    def clean_up(self, cluster: Cluster) -> None:
+        """Remove what an interrupted command left; `haop up` has repaired the cluster."""
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
+
+    def warnings(self, cluster: Cluster) -> Iterable[Finding]:
+        """Findings that only `haop up` prints; they do not change its exit code."""
+        return ()
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
+        """Findings for `haop status`."""
+        return ()
+
+    def around_planned_stop(
+        self, cluster: Cluster, note: Note, *, force: bool, patient: bool
+    ) -> AbstractContextManager[Note]:
+        """A context around a switchover or a restart of the primary. Yields a `Note` that also calls `note`.
+
+        Args:
+            cluster: the cluster.
+            note: gets each event; "stopping" comes just before the primary stops.
+            force: whether long transactions may be terminated.
+            patient: whether a long transaction cancels the stop.
+        """
+        return nullcontext(note)
+
+    def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
+        """Called by `haop failover`, not by the guard."""
+
+    def stop(self, cluster: Cluster) -> bool:
+        """Stop the feature's processes that the runtime does not manage. Returns whether one was running."""
+        return False
+
+
+def features() -> list[Feature]:
+    return [module.FEATURE for module in modules("feature")]
+
+
+@contextmanager
+def planned_stop(
+    cluster: Cluster, note: Note = ignored, *, force: bool = False, patient: bool = True
+) -> Iterator[Note]:
+    """All features' `around_planned_stop`, so that clients wait. The last feature gets each event first."""
+    with ExitStack() as contexts:
+        for feature in features():
+            note = contexts.enter_context(feature.around_planned_stop(cluster, note, force=force, patient=patient))
+        yield note
+
+
+def stop_features(cluster: Cluster) -> bool:
+    """All features' `stop`. Returns whether a process was running."""
+    stopped = [feature.stop(cluster) for feature in features()]
+    return any(stopped)

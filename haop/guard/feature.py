@@ -1,0 +1,73 @@
+"""What the guard adds to commands: `haop up` starts it, `haop down` stops it, `haop status` reports on it."""
+
+from collections.abc import Iterator
+
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.guard import process
+from haop.model.finding import Finding, Severity
+from haop.model.status import ClusterStatus
+from haop.project import guard_hold
+from haop.system.progress import Progress
+
+
+class GuardFeature(Feature):
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says."""
+        project = cluster.project
+        if guard_hold.down_since(project):
+            guard_hold.resume(project)
+        guard = process.running_guard(project)
+        is_working = guard is not None and process.works(project, guard)
+        if cluster.guarded == is_working and process.is_current(project, guard):
+            return
+        with progress.step("start the guard" if cluster.guarded else "stop the guard"):
+            (process.ensure if cluster.guarded else process.stop)(project)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        """Whether automatic failover works, if haop.toml enables the guard."""
+        if not cluster.guarded or not any(status.reachable):
+            return
+        if (guard := process.running_guard(cluster.project)) is None:
+            yield Finding(
+                code="guard-absent",
+                severity=Severity.WARNING,
+                message="guard not running: no automatic failover",
+                hint="start it: haop up",
+            )
+            return
+        if problem := process.runtime_problem(cluster.project, guard):
+            yield Finding(
+                code="guard-no-runtime",
+                severity=Severity.ERROR,
+                message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
+                hint="restart it with this shell's environment: haop up; "
+                "under systemd: haop guard uninstall, then haop guard install",
+            )
+        if process.runs_older_code(guard):
+            yield Finding(
+                code="guard-outdated",
+                severity=Severity.INFO,
+                message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
+                hint="restart it: haop up; under systemd: haop guard install",
+            )
+        if why := process.stalled(cluster.project, guard):
+            yield Finding(
+                code="guard-stalled",
+                severity=Severity.WARNING,
+                message=f"guard not working: {why}",
+                hint="replace it: haop up",
+            )
+        elif pause := guard_hold.paused(cluster.project):
+            yield Finding(
+                code="guard-paused",
+                severity=Severity.INFO if pause.until else Severity.WARNING,
+                message=f"the guard is paused {pause.summary}",
+                hint="haop guard resume",
+            )
+
+    def stop(self, cluster: Cluster) -> bool:
+        return bool(process.stop(cluster.project))
+
+
+FEATURE = GuardFeature()

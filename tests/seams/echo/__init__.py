@@ -1,0 +1,1 @@
+"""A minimal feature: a table of haop.toml with its sidecar, and hooks."""
