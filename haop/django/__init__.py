@@ -4,7 +4,7 @@
     DATABASES = haop.django.databases()
     MIDDLEWARE = ["haop.django.HealthCheckMiddleware", *MIDDLEWARE]
 
-Of haop, it imports only the model, not the command line.
+The kit imports only haop's model, not the command line.
 """
 
 from importlib import import_module

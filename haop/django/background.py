@@ -11,7 +11,7 @@ _PAUSE_SECONDS, _LATER_PAUSE_SECONDS, _LATER_SECONDS = 0.05, 0.25, 5.0
 
 
 class Background:
-    """A thread that repeats attempts, and ends when none is left.
+    """A thread that repeats connection attempts, and exits when none is left.
 
     Args:
         name: of the thread.
@@ -24,7 +24,7 @@ class Background:
         self.reset()
 
     def reset(self) -> None:
-        """After a fork: this process has no such thread."""
+        """Reset the state after a fork: the child process does not inherit the thread."""
         self._lock, self._running = threading.Lock(), False
 
     def start(self) -> None:

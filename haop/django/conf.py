@@ -3,7 +3,7 @@
 DATABASE_FAILOVER    False: reads do not fall back to a standby (also as an environment variable)
 HAOP_REPLICA_APPS    labels of apps that always read from a standby, for example reports
 HAOP_RETRY_AFTER     seconds in the header Retry-After of a 503
-HAOP_HEALTH_DETAILS  who sees host names in /api/health/: True, False, or the path of a function of the request
+HAOP_HEALTH_DETAILS  which clients see host names in /api/health/: True, False, or the path of a function of the request
 HAOP_HEALTH_SECONDS  time limit for /api/health/
 HAOP_IN_TESTS        True: the kit is also active under Django's test runner
 """

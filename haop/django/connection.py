@@ -1,4 +1,4 @@
-"""Connections to PostgreSQL that notice when their server has ended or has stopped answering."""
+"""Connections to PostgreSQL that detect when their server has exited or has stopped answering."""
 
 import errno
 import os
@@ -34,7 +34,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
     """Connects to a host with the wanted role, and does not wait for a server that hangs.
 
     A server that is stopped by a signal, or whose network is cut, keeps its connections open, but does not answer. A
-    long statement is no failure: it is given up only if the server does not answer a new connection either.
+    long statement is no failure: it is abandoned only if the server does not answer a new connection either.
     """
 
     route: Route
@@ -85,7 +85,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
         raise AssertionError("unreachable")
 
     def close_after_fork(self) -> None:
-        """Close it in this process only: the parent process still uses it."""
+        """Close the connection in this process only: the parent process still uses it."""
         if not self.closed:
             with Path(os.devnull).open("r+b") as null:
                 os.dup2(null.fileno(), self.pgconn.socket)
@@ -147,7 +147,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
 
     @property
     def is_standby(self) -> bool:
-        """As last reported by the server: it informs each session of a promotion (since PostgreSQL 14)."""
+        """Whether the server is a standby, as it last reported: it informs each session of a promotion (since 14)."""
         return self._is_on("in_hot_standby")
 
     @property

@@ -37,7 +37,7 @@ class Health:
     @property
     def writes(self) -> bool:
         """Whether exactly one primary answers: with two, it is not known which one is right."""
-        # A pooler and the server behind it are one.
+        # A pooler and the server behind it count as one primary.
         return len({server.started_at or server.host for server in self.servers if server.role == PRIMARY}) == 1
 
     @property

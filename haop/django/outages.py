@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import psycopg
 
-# SQLSTATEs of a lost or refused connection: it was ended by an operator or a crash, the server is starting or stopping,
+# SQLSTATEs of a lost or refused connection: an operator or a crash terminated it, the server is starting or stopping,
 # or the network failed. PgBouncer reports 08P01 if it cannot reach the server.
 LOST = frozenset({"57P01", "57P02", "57P03", "08000", "08001", "08003", "08004", "08006", "08007", "08P01"})
 

@@ -149,7 +149,7 @@ def _cache_answers(alias: str) -> bool:
 
 
 def _in_a_thread(work: Callable[[], T]) -> "Future[T]":
-    """Run it in a new thread that does not delay the end of the process."""
+    """Run `work` in a daemon thread, which does not delay the exit of the process."""
     result: Future[T] = Future()
 
     def run() -> None:

@@ -51,7 +51,7 @@ class Watcher:
 
 
 class Route:
-    """One route of this process. Thread-safe.
+    """The circuit breaker for one list of hosts and one wanted role. Thread-safe.
 
     Args:
         hosts: pairs of host and port, as in libpq's parameters.

@@ -23,7 +23,7 @@ def report_changes(alias: str, route: Route, when_down: Callable[[], None]) -> N
 
 
 def _report_denial(alias: str, reason: str | None) -> None:
-    """An error, not an outage: it does not end by itself."""
+    """Log refused connections as an error, not as an outage: the problem does not resolve itself."""
     if reason:
         _LOG.error("database '%s' refuses connections: %s", alias, reason)
     else:

@@ -4,6 +4,4 @@ from django.apps import AppConfig
 
 
 class InventoryConfig(AppConfig):
-    """The inventory as a Django app."""
-
     name = "inventory"

@@ -35,12 +35,11 @@ class Item(models.Model):
         return str(self.name)
 
     def get_absolute_url(self) -> str:
-        """The URL of its page."""
         return reverse("item", args=[self.pk])
 
     @property
     def is_low(self) -> bool:
-        """Whether it must be ordered."""
+        """Whether the quantity is below the minimum."""
         return bool(self.quantity < self.minimum)
 
 

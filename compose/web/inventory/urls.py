@@ -1,4 +1,4 @@
-"""The pages."""
+"""The inventory's URLs."""
 
 from django.urls import path
 

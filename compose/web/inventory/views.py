@@ -103,7 +103,6 @@ def report(request: HttpRequest) -> HttpResponse:
 
 @require_safe
 def live(request: HttpRequest) -> HttpResponse:
-    """The live page."""
     return render(request, "inventory/live.html")
 
 

@@ -1,1 +1,1 @@
-"""The project: settings, pages, servers."""
+"""The demo's Django project: settings, URLs, and the WSGI and ASGI entry points."""

@@ -1,4 +1,4 @@
-"""For ASGI servers."""
+"""The ASGI entry point."""
 
 import os
 

@@ -41,7 +41,7 @@ CACHES = {
     else {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}
 }
 
-# A demo: everyone may see which node answers.
+# A demo: the health endpoint shows host names to every client.
 HAOP_HEALTH_DETAILS = True
 
 TEMPLATES = [

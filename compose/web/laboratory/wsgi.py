@@ -1,4 +1,4 @@
-"""For gunicorn and other WSGI servers."""
+"""The WSGI entry point, for gunicorn."""
 
 import os
 

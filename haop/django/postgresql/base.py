@@ -63,7 +63,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         return parts.UNDER_TEST in self.settings_dict["TEST"] and not conf.value("HAOP_IN_TESTS")
 
     def get_connection_params(self) -> dict[str, Any]:
-        """As Django's.
+        """Django's connection parameters; on `default`, with a cursor class that records writes.
 
         Raises:
             NoAddress: `databases()` has found no address.
@@ -91,7 +91,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return super().pool
 
     def get_new_connection(self, conn_params: Mapping[str, Any]) -> Any:
-        """As Django's; fails at once while the route is down, also with a pool."""
+        """Open a connection, as Django does; fails at once while the route is down, also with a pool."""
         self._must_reconnect = self.has_state = False
         connection = self._open_or_take(conn_params)
         while self.pool and connection.is_gone():  # the pool had it when its server failed
@@ -126,7 +126,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         return super().get_new_connection(conn_params)
 
     def connect(self) -> None:
-        """As Django's; a connection that is lost during its setup is closed."""
+        """Connect, as Django does; a connection that is lost during its setup is closed."""
         before, self._connecting = self._connecting, True
         try:
             super().connect()
@@ -259,13 +259,13 @@ class DatabaseWrapper(base.DatabaseWrapper):
 def _close_pool(alias: str) -> None:
     """Close the pool: threads that wait for a connection get an error at once. The next request creates a new pool."""
     if pool := vars(base.DatabaseWrapper)["_connection_pools"].pop(alias, None):  # as Django's `close_pool`
-        # `close` wakes only those who are in the queue, and psycopg lets a thread join the queue of a closed pool.
+        # `close` wakes only the threads in the queue, and psycopg lets a thread join the queue of a closed pool.
         pool.max_waiting = _NO_QUEUE
         _close_in_background(pool)
 
 
 def _close_in_background(pool: Any) -> None:
-    """The caller may be a thread of the pool, which cannot wait for its own end."""
+    """Close the pool in a new thread: the caller may be one of the pool's threads, which cannot join itself."""
     threading.Thread(target=pool.close, kwargs={"timeout": 0}, name=_POOL_CLOSER, daemon=True).start()
 
 

@@ -30,7 +30,7 @@ class _Reads:
     connection: Any
 
     def execute_sql(self, *args: Any, **kwargs: Any) -> Any:
-        """As Django's; repeats the read where that is safe.
+        """Execute the query, as Django does; repeat the read where that is safe.
 
         Each alias is retried at most twice: a standby that is being promoted may cancel a query that it has just begun.
         """

@@ -48,7 +48,7 @@ class Client(client.DatabaseClient):
 
     @classmethod
     def settings_to_cmd_args_env(cls, settings_dict: Any, parameters: Any) -> Any:
-        """As Django's, with more connection options."""
+        """Django's arguments and environment for psql, with more connection options."""
         require_address(settings_dict)
         argv, environment = super().settings_to_cmd_args_env(settings_dict, parameters)
         options = {variable: settings_dict["OPTIONS"].get(option) for option, variable in _VARIABLES.items()}
@@ -65,7 +65,7 @@ def require_address(settings: Mapping[str, Any]) -> None:
     """Check that `databases()` has found an address.
 
     Raises:
-        NoAddress: it has not.
+        NoAddress: no address was found.
     """
     if reason := settings["OPTIONS"].get(MISSING):
         raise NoAddress(reason)

@@ -1,4 +1,4 @@
-"""What a statement changes, as far as its text shows: data, or the state of its session."""
+"""Classifies a statement by its text: whether it changes data, or the state of its session."""
 
 import re
 from functools import cache
@@ -26,17 +26,17 @@ def text(sql: Any) -> str:
 
 
 def is_read(statement: str) -> bool:
-    """Whether it changes no data, except through a function that it calls."""
+    """Whether the statement changes no data, except through a function that it calls."""
     return _READS.match(statement) is not None
 
 
 def calls_function(statement: str) -> bool:
-    """Whether it is a SELECT that calls a function: that may write."""
+    """Whether the statement is a SELECT that calls a function, which may write."""
     return _CALLS.match(statement) is not None
 
 
 def changes_session(statement: str) -> bool:
-    """Whether it leaves a setting, a lock, a transaction or a temporary table in the session.
+    """Whether the statement leaves a setting, a lock, a transaction or a temporary table in the session.
 
     >>> [changes_session(each) for each in ("SET ROLE shop", "set local role shop", "SELECT pg_try_advisory_lock(1)")]
     [True, False, True]
@@ -52,15 +52,13 @@ def noting_writes(cursor: Any) -> Any:
     """A subclass of that cursor class. It notes writes that Django's `execute_wrappers` do not see."""
 
     class NotingWrites(cursor):  # type: ignore[misc]
-        """Both methods may write."""
+        """Counts `copy` and `callproc` as writes."""
 
         def copy(self, *args: Any, **kwargs: Any) -> Any:
-            """As the driver's."""
             scope().writes()
             return super().copy(*args, **kwargs)
 
         def callproc(self, *args: Any, **kwargs: Any) -> Any:
-            """As Django's."""
             scope().writes()
             return super().callproc(*args, **kwargs)
 

@@ -1,1 +1,1 @@
-"""Commands."""
+"""The demo's management commands."""

@@ -1,1 +1,1 @@
-"""The tables."""
+"""The inventory's migrations."""
