@@ -1,4 +1,4 @@
-"""Chromium, as a test drives it."""
+"""Headless Chromium for tests."""
 
 import shutil
 from collections.abc import Iterator
@@ -14,14 +14,14 @@ SIZES = {"computer": (1280, 800), "phone": (360, 740)}
 
 @contextmanager
 def chromium(size: str) -> Iterator[webdriver.Chrome]:
-    """Chromium, with a profile of its own, and one of `SIZES`."""
+    """Chromium with a fresh profile, in one of `SIZES`."""
     program, driver = shutil.which("chromium"), shutil.which("chromedriver")
     if not (program and driver):
         (pytest.fail if "chromium" in REQUIRED else pytest.skip)("Chromium and its driver are not on this machine")
     options = webdriver.ChromeOptions()
     options.binary_location = program
     width, height = SIZES[size]
-    for word in (
+    for flag in (
         "headless=new",
         "no-sandbox",
         "disable-gpu",
@@ -32,11 +32,11 @@ def chromium(size: str) -> Iterator[webdriver.Chrome]:
         "disable-component-update",
         "disable-sync",
     ):
-        options.add_argument(f"--{word}")
+        options.add_argument(f"--{flag}")
     options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
     chrome = webdriver.Chrome(options=options, service=webdriver.ChromeService(driver))
     try:
-        # A window is not as narrow as a phone: the page is told that the screen is.
+        # A window cannot be as narrow as a phone, so the screen size is emulated.
         metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": size == "phone"}
         chrome.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
         vars(chrome)["name_of_size"] = size

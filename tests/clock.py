@@ -1,4 +1,4 @@
-"""A clock for tests: no time passes but where the code sleeps."""
+"""A clock for tests: time advances only when the code sleeps."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -7,7 +7,7 @@ class FakeClock:
     """Sleeping takes no time, and is counted."""
 
     def __init__(self) -> None:
-        self.time = 0.0  # a test may also set it: so long something took
+        self.time = 0.0  # a test may also advance it, to simulate slow work
         self.pauses: list[float] = []
 
     def monotonic(self) -> float:

@@ -1,4 +1,4 @@
-"""What this machine has, the seed, and the fixtures that all tests share."""
+"""Detection of this machine's requirements, the random seed, and the fixtures that all tests share."""
 
 import fcntl
 import gc
@@ -25,34 +25,34 @@ from tests import support
 from tests.tiers.groups import group
 from tests.tiers.versions import NEWEST, OLDEST
 
-# In the environment, so that tests which run beside each other have the same.
-os.environ.pop("COLUMNS", None)  # what haop prints is as wide wherever tests run
+# In the environment, so that parallel test workers have the same values.
+os.environ.pop("COLUMNS", None)  # haop's output has the same width wherever tests run
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
 MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")
-# Of a test that uses `runtime`: what it says can be said of processes alone; its comment gives the reason.
+# For a test that uses `runtime` and applies only to local processes; its comment gives the reason.
 only_local = pytest.mark.parametrize("runtime", ["local"], indirect=True)
-# Of containers alone: processes have no limits, and nothing stands beside them.
+# For containers only: local processes have no resource limits, Redis or web application.
 only_compose = pytest.mark.parametrize("runtime", ["compose"], indirect=True)
 SOAK = bool(os.environ.get("HAOP_SOAK"))
 REQUIRED = set(filter(None, os.environ.get("HAOP_REQUIRE", "").split(",")))
 
 
 def pytest_configure() -> None:
-    """Who runs the tests in the background may ignore Ctrl-C and a closed terminal; every child would inherit that."""
+    """A background shell may ignore SIGINT and SIGHUP; reset both, or every child would inherit that."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
 @pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Tests on servers wait a quarter as long where a wait is policy."""
+    """Tests on servers shorten haop's policy waits (haop/timings.py) to a quarter."""
     as_shipped = item.get_closest_marker("default_timings") or item.get_closest_marker("quick")
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
 def pytest_collection_finish() -> None:
-    """Two thousand tests and all modules are no garbage: no collection needs to look through them."""
+    """Exclude the collected tests and the imported modules from garbage collection."""
     gc.freeze()
 
 
@@ -75,7 +75,7 @@ def pytest_report_header() -> list[str]:
     return lines
 
 
-@pytest.hookimpl(optionalhook=True)  # of the plugin that runs tests beside each other
+@pytest.hookimpl(optionalhook=True)  # a hook of pytest-xdist
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     """Tests that share a cluster run one after the other."""
     from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
@@ -107,7 +107,7 @@ def _seeded() -> None:
 
 @cache
 def compose_lacks() -> str | None:
-    """Why containers cannot be run here; None where they can."""
+    """Why containers cannot be run here, or None."""
     try:
         here = support.compose_images()
     except HaopError as problem:
@@ -120,7 +120,7 @@ def compose_lacks() -> str | None:
 
 @cache
 def other_users_lack() -> str | None:
-    """Why no other user can run haop from here; None where one can."""
+    """Why another user cannot run haop from here, or None."""
     if os.geteuid() != 0:
         return "only root can become another user"
     try:
@@ -132,14 +132,14 @@ def other_users_lack() -> str | None:
 
 
 def as_nobody() -> dict[str, Any]:
-    """For `subprocess.run`."""
+    """Arguments of `subprocess.run` that run a process as the user `nobody`."""
     nobody = pwd.getpwnam("nobody")
     return {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
 
 
 @pytest.fixture
 def other_user() -> dict[str, Any]:
-    """What makes a process another user's, for `subprocess.run`; a skip, with its reason, where none can run haop."""
+    """Arguments of `subprocess.run` for another user; skips, with the reason, if that user cannot run haop."""
     if reason := other_users_lack():
         pytest.skip(reason)
     return as_nobody()
@@ -155,7 +155,7 @@ def require(major: int, runtime: str = "local") -> int:
 
 
 def hosts_lack() -> str | None:
-    """What is missing to make hosts of namespaces, each with a Docker engine and an ssh server."""
+    """Why hosts cannot be simulated with namespaces, each with a Docker engine and an ssh server; or None."""
     if os.geteuid():
         return "only root can make namespaces with a network"
     missing = next((name for name in ("sshd", "unshare", "ip", "dockerd") if not shutil.which(name)), None)
@@ -176,7 +176,7 @@ def require_compose() -> None:
 
 @pytest.fixture(scope="session")
 def runtime(request: pytest.FixtureRequest) -> str:
-    """What uses this holds on each runtime, see `pytest_generate_tests`."""
+    """A test that uses this fixture runs on each runtime, see `pytest_generate_tests`."""
     if request.param != "local":
         require_compose()
     return str(request.param)
@@ -198,7 +198,7 @@ def folder() -> Iterator[Path]:
 
 @pytest.fixture
 def default_ports() -> Iterator[None]:
-    """For a test in which haop chooses the ports: two at once would choose the same."""
+    """Serialises tests in which haop chooses the ports: two at once would choose the same."""
     folder = os.open(Path(__file__).parent, os.O_RDONLY)
     try:
         fcntl.flock(folder, fcntl.LOCK_EX)
@@ -209,7 +209,7 @@ def default_ports() -> Iterator[None]:
 
 @pytest.fixture
 def no_engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """No Docker engine answers. The client's library forgets to close a socket that it could not connect."""
+    """Makes Docker unreachable. Its client library leaks a socket that it could not connect."""
     warnings.filterwarnings("ignore", "unclosed <socket", ResourceWarning)  # until pytest resets it, after this test
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent.sock")
     yield
@@ -217,7 +217,7 @@ def no_engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def wheel(wanted: str, python: str, where: Path) -> Path:
-    """The file of a package as that Python would get it; a skip, with its reason, where the index has none."""
+    """Download a package's wheel for that Python version; skips, with the reason, if the index has none."""
     how = ("--no-deps", "--only-binary=:all:", f"--python-version={python}", "--quiet", "--dest", str(where))
     argv = (sys.executable, "-m", "pip", "download", wanted, *how)
     if (done := subprocess.run(argv, capture_output=True, text=True, check=False)).returncode:

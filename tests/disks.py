@@ -1,4 +1,4 @@
-"""File systems of their own for the data of nodes, small enough to be filled. Root makes them."""
+"""Small loop-mounted file systems for the data of nodes, which tests can fill. Needs root."""
 
 import os
 import shutil
@@ -16,7 +16,7 @@ _SIZE, _SMALLEST = 400 * 2**20, 50 * 2**20
 
 
 def no_disks() -> str | None:
-    """Why none can be made here; None where they can. Root of a container may have no devices."""
+    """Why no file system can be made here, or None. Root in a container may have no loop devices."""
     if os.geteuid():
         return "only root makes file systems"
     with support.folder() as folder, (folder / "disk").open("wb") as file:
@@ -30,7 +30,7 @@ def no_disks() -> str | None:
 
 @contextmanager
 def small_disks(cluster: Cluster, nodes: Sequence[str], folder: Path) -> Iterator[None]:
-    """One for each of these nodes, before the cluster is up; all of the cluster is gone when they are taken away."""
+    """Mount a small file system for each node, before `up`. The cluster is destroyed before they are unmounted."""
     with ExitStack() as made:
         for node in nodes:
             made.enter_context(_small_disk(cluster, node, folder / f"disk-{node}"))
@@ -40,7 +40,7 @@ def small_disks(cluster: Cluster, nodes: Sequence[str], folder: Path) -> Iterato
 
 @contextmanager
 def _device(image: Path, size: int) -> Iterator[str]:
-    """A file as a device with an empty file system."""
+    """A loop device with an empty file system."""
     with image.open("wb") as file:
         file.truncate(size)
     _run("mkfs.ext4", "-q", "-m", "0", "-b", "4096", str(image))
@@ -53,7 +53,7 @@ def _device(image: Path, size: int) -> Iterator[str]:
 
 @contextmanager
 def small_folder(folder: Path) -> Iterator[None]:
-    """A file system at that folder, which is made; those who use it have left before it is taken away."""
+    """Create that folder and mount a small file system on it; unmount it afterwards, once it is no longer busy."""
     folder.mkdir()
     with _device(folder.with_suffix(".disk"), _SIZE) as device:
         _run("mount", device, str(folder))
@@ -93,18 +93,18 @@ def _small_disk(cluster: Cluster, node: str, image: Path) -> Iterator[None]:
 
 
 def unmount(home: Path) -> None:
-    """Take the file system away, once all have left it."""
+    """Unmount the file system, once no process uses it."""
     wait_until(lambda: _unmounted(home), deadline=60, pause=0.2, waiting_for=f"{home} to be left by all")
 
 
 def _unmounted(home: Path) -> bool:
-    """Whether it is; what has just been killed may keep it busy for a moment."""
+    """Try to unmount; whether it is unmounted. A process that was just killed may keep it busy for a moment."""
     return not home.is_mount() or not subprocess.run(("umount", str(home)), check=False, capture_output=True).returncode
 
 
 @contextmanager
 def small_project(runtime: str, folder: Path) -> Iterator[Cluster]:
-    """A cluster, not up yet, whose project is on a small file system, and its data on another; gone afterwards."""
+    """A cluster, not started, with its project on a small file system and its data on another; removed afterwards."""
     image, home, data = folder / "disk", folder / "small", folder / "data"
     home.mkdir()
     data.mkdir(mode=0o755)
@@ -122,7 +122,7 @@ def small_project(runtime: str, folder: Path) -> Iterator[Cluster]:
 
 
 def fill(cluster: Cluster, node: str) -> None:
-    """To the last block: what the file system refuses to a large file it may still give to small ones."""
+    """Fill the node's disk to the last block: a file system that refuses a large file may still accept small ones."""
     support.by_hand(
         cluster,
         node,
@@ -132,12 +132,12 @@ def fill(cluster: Cluster, node: str) -> None:
 
 
 def clear(cluster: Cluster, node: str) -> None:
-    """Room again."""
+    """Remove the files that `fill` wrote."""
     support.by_hand(cluster, node, 'rm -f "$PGDATA".filler*')
 
 
 def fill_folder(folder: Path) -> list[Path]:
-    """To the last block, and the last entry of the folder."""
+    """Fill the folder's file system, to the last block and the last directory entry."""
     made: list[Path] = []
     for size in (2**20, 4096, 1):
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""`haop up` for tests of Ctrl-C: however late their signal comes, it finds the command at work.
+"""`haop up` for tests of Ctrl-C: however late the signal comes, the command is still running.
 
 A fake: the wait for the standbys to stream, which follows the wait for their clones, outlasts the test's deadlines.
 A real clone of a small database takes about a second, and a busy machine may keep the test waiting for longer.

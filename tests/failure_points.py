@@ -38,12 +38,12 @@ class Timer(NamedTuple):
 
 
 def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
-    """Run haop until the signal has ended it at that point; returns its output.
+    """Run haop until the signal has terminated it at that point; returns its output.
 
     With `sooner`, a `Timer`, the signal comes at that instant, and at the point at the latest: a random instant
     cannot miss the end of the command.
     """
-    with _begun(arguments, at, number, sooner) as (process, reached):
+    with _started(arguments, at, number, sooner) as (process, reached):
         output, _ = process.communicate(timeout=_SECONDS)
         assert reached(), f"haop ended with {process.returncode} and never got to '{at}':\n{output}"
         assert process.returncode == (-number if number is signal.SIGKILL else 130), output
@@ -53,8 +53,8 @@ def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
 
 @contextmanager
 def suspended(arguments, at, *, sooner=None):
-    """The process of a command that has stopped at that point, see `interrupt`. SIGCONT lets it go on."""
-    with _begun(arguments, at, signal.SIGSTOP, sooner) as (process, reached):
+    """The process of a command that has stopped at that point, see `interrupt`. SIGCONT resumes it."""
+    with _started(arguments, at, signal.SIGSTOP, sooner) as (process, reached):
         stopped = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code == os.CLD_STOPPED
         assert stopped, f"haop never got to '{at}':\n{process.communicate()[0]}"
         print(f"suspended {reached()}")
@@ -72,7 +72,7 @@ def when_unlocked(haop, *arguments):
 
 
 @contextmanager
-def _begun(arguments, at, number, sooner):
+def _started(arguments, at, number, sooner):
     with tempfile.NamedTemporaryFile("r") as record:
         argv = (sys.executable, "-P", __file__, json.dumps([record.name, at, number, sooner]), *map(str, arguments))
         with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:

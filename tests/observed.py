@@ -1,4 +1,4 @@
-"""Clusters as haop observes them, as values: nothing runs.
+"""Builders for observed cluster states. No server runs.
 
 `cluster(primary("db1"), standby("db2"))` is healthy: every other argument is a difference from that.
 """

@@ -1,4 +1,4 @@
-"""The published schemas of what haop writes for programs."""
+"""The published JSON schemas of haop's output."""
 
 import json
 from pathlib import Path
@@ -13,7 +13,7 @@ def validated(document: dict[str, Any]) -> None:
     """Fail unless the document fits the schema that it names.
 
     Raises:
-        jsonschema.ValidationError: it does not.
+        jsonschema.ValidationError: the document does not fit.
     """
     schemas = {schema["$id"]: schema for path in FOLDER.glob("*.json") for schema in [json.loads(path.read_text())]}
     schema = schemas[document["schema"]]

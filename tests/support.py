@@ -1,4 +1,4 @@
-"""Real clusters for tests: small, quick, gone afterwards."""
+"""Real clusters for tests: small, quick, and removed afterwards."""
 
 import itertools
 import os
@@ -40,7 +40,7 @@ from haop.system.programs import run
 from haop.system.progress import UNSEEN, Unseen
 from haop.system.waiting import wait_until
 
-Quiet = Unseen  # steps that nobody watches
+Quiet = Unseen  # progress steps that print nothing
 # Tests do not need to survive a power cut of this machine.
 QUICK = {"fsync": "off", "max_wal_size": "64MB", "min_wal_size": "32MB", "shared_buffers": "16MB"}
 
@@ -59,7 +59,7 @@ def programs(major: int, run_as: RunAs, folder: Path) -> Path:
 
 
 def needs_a_copy(major: int) -> bool:
-    """Whether the servers' user cannot run that PostgreSQL where it lies, as below a home that only root can enter."""
+    """Whether the servers' user cannot run that PostgreSQL in place, for example below root's home."""
     return not _can_run(installation(major, None).bindir, preflight.choose(None, Path("/nonexistent")))
 
 
@@ -76,10 +76,10 @@ _CHANCE = random.SystemRandom()  # with SEED each test would begin with the port
 
 
 def free_ports(count: int, lowest: int = 20000, span: int = 3000) -> int:
-    """The first of so many free ports in a row, below the range that the kernel hands out by itself.
+    """The first of `count` consecutive free ports, below the kernel's ephemeral range.
 
-    None is handed out twice: what is stopped has a free port, and clients that still ask for it there. Tests that run
-    beside each other have ranges of their own: between the look and the use there is time.
+    No port is returned twice: a stopped server's port is free, but clients may still connect to it. Parallel test
+    workers have separate ranges, because time passes between the check and the use of a port.
     """
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 4
     for _ in range(200):
@@ -131,12 +131,12 @@ def make_project(
     salvage: bool = True,
     hosts: Sequence[str] = (),
 ) -> Cluster:
-    """A project with quick settings, on free ports; nothing runs yet. Without a guard what breaks stays so.
+    """A project with quick settings, on free ports; not started. Without a guard, nothing is repaired automatically.
 
-    Of runtime "hosts" without names of hosts, all nodes are on this machine, in its own network. Patroni listens 2576
+    With the runtime "hosts" and no `hosts`, all nodes are on this machine, in its own network. Patroni listens 2576
     above each node: both are below the ports of all other tests.
     """
-    # Containers and networks have names that are the whole machine's; SEED would give two clusters the same number.
+    # Container and network names are global to the machine; SEED would give two clusters the same number.
     name = "shop" if runtime == "local" else f"shop-{os.getpid()}-{next(_COUNT)}"
     first = free_ports(nodes, 11000, 500) if runtime == "hosts" else free_ports(nodes + 1)
     wishes = InitOptions(
@@ -152,11 +152,11 @@ def make_project(
     )
     root = initialise(where, wishes).project.root
     config = root / "haop.toml"
-    # What a drill is judged by must not depend on how busy this machine is.
+    # A drill's verdict must not depend on how busy this machine is.
     text = re.sub(r'^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text(), flags=re.MULTILINE)
     if runtime == "hosts" and not hosts:
         text = with_free_port_of_etcd(text)
-    # In containers settings cost a start of their own, which looks whether PostgreSQL accepts them.
+    # In containers, parameters cost an extra start, which checks that PostgreSQL accepts them.
     settings = {**(QUICK if runtime == "local" else {}), **(parameters or {})}
     lines = "".join(f'{key} = "{value}"\n' for key, value in settings.items())
     section = "[local]" if runtime == "local" else "[compose]"
@@ -172,7 +172,7 @@ def make_project(
 
 
 def endpoint_table(runtime: str) -> str:
-    """For `haop.toml`; a skip where it cannot run."""
+    """The `[endpoint]` table for `haop.toml`; skips if HAProxy is missing."""
     if runtime == "local" and not shutil.which("haproxy", path="/usr/sbin:/usr/bin"):
         is_required = "haproxy" in os.environ.get("HAOP_REQUIRE", "").split(",")
         (pytest.fail if is_required else pytest.skip)("haproxy is not on this machine")
@@ -185,28 +185,28 @@ def with_free_port_of_etcd(config: str) -> str:
 
 
 PATRONI_POSTGRES = 17  # one image for all tests: each takes half a minute to build
-# What password files, URLs, redis.conf and connection strings read as something else.
+# Characters that are special in password files, URLs, redis.conf and connection strings.
 AWKWARD = ":\\@/%\\:"
 
 
 def awkward_passwords(root: Path) -> None:
-    """Each password of `.env` gets an end that has to be escaped everywhere."""
+    """Append characters that need escaping to each password in `.env`."""
     env = root / ".env"
     env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.*$", lambda line: line[0] + AWKWARD, env.read_text()))
 
 
 class Stopping(Unseen):
-    """Stops a node while `up` is at work, as a command that was killed just before may have asked for."""
+    """Stops a node during `up`, as a late stop request from a command that was just killed would."""
 
     def __init__(self, cluster: Cluster, step: str, node: str | None = None) -> None:
-        """At the beginning of a step; a standby if no node is named."""
+        """Stop `node`, or a standby, when the step with that title begins."""
         self._cluster = cluster
         self._step = step
         self._node = node
         self.stopped = ""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
-        """The first time only."""
+        """Stop the node, the first time only."""
         if self._step in title and not self.stopped:
             self.stopped = self._node or standby_of(self._cluster)
             self._cluster.runtime.stop(self.stopped)
@@ -214,7 +214,7 @@ class Stopping(Unseen):
 
 
 def _log_in_quickly(cluster: Cluster) -> None:
-    """One round of hashing instead of 4096: these took a sixth of the tests' processor time."""
+    """Use one SCRAM iteration instead of 4096, which would take a sixth of the tests' CPU time."""
     if cluster.project.spec.postgres >= 16:
         with connected(cluster.runtime.endpoint(primary_of(cluster)), cluster.accounts.admin) as link:
             link.execute("SET synchronous_commit = local")
@@ -226,7 +226,7 @@ def _log_in_quickly(cluster: Cluster) -> None:
 
 @contextmanager
 def running(cluster: Cluster) -> Iterator[Cluster]:
-    """The cluster, up and verified; every process of it is gone afterwards, and its logs are printed on failure."""
+    """Start and verify the cluster. Its logs are printed on failure, and its processes are killed afterwards."""
     try:
         up(cluster, Quiet())
         _log_in_quickly(cluster)
@@ -239,7 +239,7 @@ def running(cluster: Cluster) -> Iterator[Cluster]:
 
 
 def end(cluster: Cluster) -> None:
-    """Kill every process of the cluster, its guard first; of containers, nothing is left."""
+    """Kill every process of the cluster, its guard first; remove its containers and volumes."""
     process.stop(cluster.project)
     crash(cluster)
     if cluster.project.spec.in_containers:
@@ -258,7 +258,7 @@ def crash(cluster: Cluster) -> None:
 
 
 def by_hand(cluster: Cluster, node: str, script: str) -> str:
-    """What an operator would do beside haop, as the servers' user: a shell that knows PGDATA; what it printed."""
+    """Run a shell script as the servers' user, with PGDATA set, bypassing haop; returns its output."""
     if isinstance(cluster.runtime, LocalRuntime):
         environment = {
             "PGDATA": str(cluster.project.state / "local" / node / "data"),
@@ -291,7 +291,7 @@ def by_hand(cluster: Cluster, node: str, script: str) -> str:
 
 @contextmanager
 def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
-    """A fenced node's data are served by something that haop did not start, until haop ends that, or the test."""
+    """Start PostgreSQL on a fenced node's data, bypassing haop. It runs until haop or the test stops it."""
     before = """
         sed -i "/^include 'FENCED by haop/d" "$PGDATA/postgresql.auto.conf"
         rm -f "$PGDATA/FENCED.txt" "$PGDATA/postmaster.pid"
@@ -299,7 +299,7 @@ def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
     if isinstance(cluster.runtime, LocalRuntime):
         options = run(("cat", str(cluster.project.state / "local" / node / "data" / "postmaster.opts"))).stdout.strip()
         by_hand(cluster, node, f'{before}\nsetsid {options} </dev/null >"$PGDATA.log" 2>&1 &')
-        yield  # the cluster's end is its end
+        yield  # destroying the cluster stops this server
         return
     compose, name = containers(cluster), f"by-hand-{os.getpid()}-{next(_COUNT)}"
     argv = (
@@ -330,14 +330,14 @@ def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
 
 
 def give_to_servers(cluster: Cluster) -> None:
-    """What a test has made in the nodes' folders is the servers' user's, as what haop makes there."""
+    """Give the files that a test has created in the nodes' folders to the servers' user, as haop does."""
     home, run_as = cluster.project.state / "local", local(cluster).run_as
     for path in (home, *home.rglob("*")):
         os.chown(path, run_as.uid, run_as.gid, follow_symlinks=False)
 
 
 def set_aside(cluster: Cluster, node: str) -> None:
-    """Take a stopped node's data directory away, and its fence marker."""
+    """Delete a stopped node's data directory and its fence marker."""
     by_hand(cluster, node, 'rm -rf "$PGDATA" "$PGDATA.fence"')
     assert not streaming(cluster).data.holds(node, PurePosixPath("PG_VERSION"))
 
@@ -355,10 +355,10 @@ def containers(cluster: Cluster) -> ComposeRuntime:
 
 
 def print_logs(cluster: Cluster) -> None:
-    """The tail of each node's log, and before it what the node script said."""
+    """Print the tail of each node's log, preceded by the node script's earlier messages."""
     spec = cluster.project.spec
-    beside = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
-    for name in (*(node.name for node in spec.nodes), *beside):
+    sidecars = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
+    for name in (*(node.name for node in spec.nodes), *sidecars):
         lines = [
             f"{line.at:%H:%M:%S.%f} {line.level} {line.message}"
             for line in cluster.runtime.logs([name], follow=False, since=None)
@@ -385,13 +385,13 @@ def connect(cluster: Cluster, node: str, login: Login) -> "psycopg.Connection[tu
 
 
 def streaming(cluster: Cluster) -> StreamingEngine:
-    """The engine, with what only this one has."""
+    """The cluster's engine, where a test needs to know that it is the streaming one."""
     assert isinstance(cluster.engine, StreamingEngine)
     return cluster.engine
 
 
 def promote_without_salvage(cluster: Cluster) -> Promotion:
-    """What only the dead primary has stays there."""
+    """Fail over, and leave the WAL that only the dead primary has on its disk."""
     return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(UNSEEN, ignored)
 
 
@@ -403,26 +403,26 @@ def primary_of(cluster: Cluster) -> str:
 
 
 def standby_of(cluster: Cluster) -> str:
-    """A node that follows."""
+    """The name of the first standby."""
     return cluster.engine.observe().standbys[0].name
 
 
 def await_health(cluster: Cluster, deadline: float = 30) -> None:
-    """Until a look finds everything well: one look may meet a server that is slow to answer."""
+    """Wait until the cluster is healthy: a single observation may meet a server that is slow to answer."""
     found: list[status.Assessment] = []
 
-    def well() -> bool:
+    def is_healthy() -> bool:
         found.append(status.observe(cluster))
         return found[-1].health is Health.HEALTHY
 
     try:
-        wait_until(well, deadline=deadline, pause=0.2, waiting_for="health")
+        wait_until(is_healthy, deadline=deadline, pause=0.2, waiting_for="health")
     except DeadlineExceeded:
         raise AssertionError(found[-1].findings) from None
 
 
 def cut_stream(cluster: Cluster, standby: str) -> None:
-    """The standby receives nothing any more, and goes on."""
+    """Stop the standby's WAL receiver; the standby keeps running."""
     sql(cluster, standby, "ALTER SYSTEM SET primary_conninfo = ''")
     sql(cluster, standby, "SELECT pg_reload_conf()")
     alone = "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"
@@ -445,7 +445,7 @@ def processes_in(where: Path) -> list[str]:
 
 @dataclass(frozen=True)
 class Finished:
-    """How a run of the command ended."""
+    """The exit code and the output of a command."""
 
     code: int
     out: str
@@ -453,7 +453,7 @@ class Finished:
 
 
 def bytes_read() -> int:
-    """What this process has read so far, of files and else."""
+    """The bytes that this process has read so far, from files and other sources."""
     try:
         counters = dict(line.split(": ") for line in Path("/proc/self/io").read_text().splitlines())
     except OSError:

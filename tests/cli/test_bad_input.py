@@ -30,7 +30,7 @@ AS_ROOT = os.geteuid() == 0
 
 
 def snapshot(where: Path) -> dict[str, tuple[int, bytes]]:
-    """Each file and folder with its mode and content; what running servers write themselves is left out."""
+    """Each file and folder with its mode and content, except the data and logs of running servers."""
     found = {}
     for path in where.rglob("*"):
         name = str(path.relative_to(where))
@@ -74,7 +74,7 @@ def shop(haop: Haop, folder: Path) -> Path:
 
 @pytest.fixture
 def stack(haop: Haop, folder: Path) -> Path:
-    """A project on the Compose runtime that was never started. No engine is needed to refuse what is wrong in it."""
+    """A project on the Compose runtime that was never started. Refusing bad input needs no Docker."""
     done = haop("init", "stack", "--runtime", "compose", "--first-port", str(support.free_ports(2)))
     assert done.code == 0, done.err
     return folder / "stack"
@@ -105,7 +105,7 @@ NEED_A_PROJECT = [path for path in every_command() if path not in {("init",), ("
 
 @pytest.mark.quick
 @pytest.mark.parametrize("command", NEED_A_PROJECT, ids=" ".join)
-def test_a_command_outside_a_project(refused: Refusals, command: tuple[str, ...]) -> None:
+def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[str, ...]) -> None:
     more = {
         ("rejoin",): ("db1",),
         ("rebuild",): ("db1",),
@@ -121,12 +121,12 @@ def test_a_command_outside_a_project(refused: Refusals, command: tuple[str, ...]
 
 
 @pytest.mark.quick
-def test_a_folder_that_is_not_there(refused: Refusals) -> None:
+def test_missing_project_folder_is_refused(refused: Refusals) -> None:
     refused("-C", "nowhere", "status", says=("folder nowhere does not exist",))
 
 
 @pytest.mark.quick
-def test_broken_toml_is_told_with_file_and_line(refused: Refusals, shop: Path) -> None:
+def test_toml_syntax_error_names_file_and_line(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", "^postgres = .*", "postgres = = 18")
     line = next(i for i, text in enumerate((shop / "haop.toml").read_text().splitlines(), 1) if "= =" in text)
     refused("-C", "shop", "up", says=(f"{shop}/haop.toml", f"line {line}"))
@@ -166,7 +166,9 @@ def test_broken_toml_is_told_with_file_and_line(refused: Refusals, shop: Path) -
         ),
     ],
 )
-def test_a_key_that_cannot_be_used(refused: Refusals, shop: Path, old: str, new: str, says: tuple[str, ...]) -> None:
+def test_invalid_config_key_is_refused(
+    refused: Refusals, shop: Path, old: str, new: str, says: tuple[str, ...]
+) -> None:
     edit(shop / "haop.toml", old, new)
     refused("-C", "shop", "up", says=says)
     refused("-C", "shop", "render", says=says)
@@ -212,14 +214,14 @@ def test_a_key_that_cannot_be_used(refused: Refusals, shop: Path, old: str, new:
         ('^name = "db2"', 'name = "cluster"', "nodes[1].name: 'cluster' is reserved"),
     ],
 )  # fmt: skip
-def test_a_key_of_the_stack_that_cannot_be_used(refused: Refusals, stack: Path, old: str, new: str, says: str) -> None:
+def test_invalid_compose_config_key_is_refused(refused: Refusals, stack: Path, old: str, new: str, says: str) -> None:
     edit(stack / "haop.toml", old, new)
     for command in ("up", "render"):
         refused("-C", "stack", command, says=(f"error: {stack}/haop.toml: {says}",))
 
 
 @pytest.mark.quick
-def test_ports_of_the_stack_that_clash(refused: Refusals, stack: Path) -> None:
+def test_sidecar_port_conflict_is_refused(refused: Refusals, stack: Path) -> None:
     spec, config = load(stack).spec, stack / "haop.toml"
     whole, node = config.read_text(), spec.nodes[1]
     edit(config, r"^port = \d+ +# published.*", f"port = {node.port}")
@@ -245,7 +247,7 @@ def test_ports_of_the_stack_that_clash(refused: Refusals, stack: Path) -> None:
         ('url = "http://h:1"\nimage = "a"', "web.image: unknown key"),
     ],
 )
-def test_an_application_that_haop_does_not_run(refused: Refusals, shop: Path, text: str, says: str) -> None:
+def test_invalid_web_config_on_local_runtime_is_refused(refused: Refusals, shop: Path, text: str, says: str) -> None:
     with (shop / "haop.toml").open("a") as config:
         config.write(f"\n[web]\n{text}\n")
     refused("-C", "shop", "up", says=(f"error: {shop}/haop.toml: {says}",))
@@ -253,21 +255,21 @@ def test_an_application_that_haop_does_not_run(refused: Refusals, shop: Path, te
 
 @pytest.mark.quick
 @pytest.mark.parametrize("table", ["redis", "compose"])
-def test_what_stands_beside_the_nodes_needs_containers(refused: Refusals, shop: Path, table: str) -> None:
+def test_compose_only_tables_are_refused_on_local_runtime(refused: Refusals, shop: Path, table: str) -> None:
     with (shop / "haop.toml").open("a") as config:
         config.write(f"\n[{table}]\n")
     refused("-C", "shop", "up", says=(f'{shop}/haop.toml: {table}: only with runtime = "compose"', "not 'local'"))
 
 
 @pytest.mark.quick
-def test_a_redis_without_a_password(refused: Refusals, stack: Path) -> None:
+def test_missing_redis_password_is_refused(refused: Refusals, stack: Path) -> None:
     edit(stack / ".env", "^REDIS_PASSWORD=.*", "")
     refused("-C", "stack", "render", says=(f"{stack}/.env: REDIS_PASSWORD is missing or empty", "add REDIS_PASSWORD="))
 
 
 @pytest.mark.quick
 @pytest.mark.usefixtures("no_engine")
-def test_an_engine_that_does_not_answer(refused: Refusals, stack: Path) -> None:
+def test_unreachable_docker_is_reported(refused: Refusals, stack: Path) -> None:
     says = ("Docker does not answer at", "DOCKER_HOST is unix:///nonexistent.sock", "start Docker, or install it")
     refused("-C", "stack", "up", says=says)
 
@@ -285,7 +287,9 @@ def test_duplicate_ports(refused: Refusals, shop: Path) -> None:
     ("max_conections = 200", ("max_conections",)),
     ("max_connections = -5", ("max_connections", "-5")),
 ])  # fmt: skip
-def test_a_setting_that_postgres_rejects(refused: Refusals, shop: Path, setting: str, says: tuple[str, ...]) -> None:
+def test_invalid_postgres_parameter_is_refused(
+    refused: Refusals, shop: Path, setting: str, says: tuple[str, ...]
+) -> None:
     edit(shop / "haop.toml", r"^\[postgres.parameters\].*", f"[postgres.parameters]\n{setting}")
     refused("-C", "shop", "up", says=("PostgreSQL rejects its settings", "haop.toml", *says))
 
@@ -294,7 +298,7 @@ def test_a_setting_that_postgres_rejects(refused: Refusals, shop: Path, setting:
 
 
 @pytest.mark.quick
-def test_a_port_in_use_is_told_with_its_holder(refused: Refusals, shop: Path) -> None:
+def test_port_in_use_names_the_process(refused: Refusals, shop: Path) -> None:
     port = load(shop).spec.nodes[1].port
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # after another cluster's connections there
@@ -310,7 +314,7 @@ def missing_version() -> int:
 
 
 @pytest.mark.quick
-def test_a_version_that_is_not_here(refused: Refusals, shop: Path) -> None:
+def test_uninstalled_postgres_version_is_refused(refused: Refusals, shop: Path) -> None:
     wanted = missing_version()
     here = ", ".join(map(str, support.available()))
     asked = ("init", "new", "--runtime", "local", "--postgres", str(wanted))
@@ -320,21 +324,21 @@ def test_a_version_that_is_not_here(refused: Refusals, shop: Path) -> None:
 
 
 @pytest.mark.quick
-def test_programs_that_are_not_where_they_should_be(refused: Refusals, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bindir_without_postgres_binaries_is_refused(refused: Refusals, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HAOP_PG_BINDIR", raising=False)
     asked = ("init", "new", "--runtime", "local", "--pg-bindir", "/proc")
     refused(*asked, says=("/proc does not have all of PostgreSQL's programs", "initdb"))
 
 
 @pytest.mark.quick
-def test_an_unwritable_folder(refused: Refusals, folder: Path) -> None:
+def test_unwritable_folder_is_refused(refused: Refusals, folder: Path) -> None:
     (folder / "file").touch()
     refused("init", "file/deep/shop", says=("cannot write to", "Not a directory"))
     refused("init", "/proc/shop", says=("cannot write to /proc/shop",))
 
 
 @pytest.mark.quick
-def test_a_folder_of_another_user(refused: Refusals, shop: Path) -> None:
+def test_state_folder_without_write_permission_is_refused(refused: Refusals, shop: Path) -> None:
     if AS_ROOT:
         pytest.skip("root may write to every folder; a read-only file system is tried instead")
     (shop / ".haop").chmod(0o555)
@@ -343,13 +347,13 @@ def test_a_folder_of_another_user(refused: Refusals, shop: Path) -> None:
 
 @pytest.mark.quick
 @pytest.mark.parametrize("length", [300, 5000])
-def test_a_name_that_is_too_long(refused: Refusals, length: int) -> None:
+def test_too_long_folder_name_is_refused(refused: Refusals, length: int) -> None:
     refused("init", "x" * length, says=("File name too long",))
     refused("-C", "x" * length, "status", says=("File name too long",))
 
 
 @pytest.mark.quick
-def test_a_path_that_is_too_long(haop: Haop, refused: Refusals, folder: Path) -> None:
+def test_too_long_project_path_is_refused(haop: Haop, refused: Refusals, folder: Path) -> None:
     deep = "/".join(["x" * 200] * 5)
     refused("init", deep, says=("too long for PostgreSQL", "at most 900 bytes"))
     (folder / "shop").mkdir()
@@ -360,7 +364,7 @@ def test_a_path_that_is_too_long(haop: Haop, refused: Refusals, folder: Path) ->
 
 
 @pytest.mark.quick
-def test_a_folder_that_the_servers_user_cannot_enter(haop: Haop, refused: Refusals, folder: Path) -> None:
+def test_folder_inaccessible_to_server_user_is_refused(haop: Haop, refused: Refusals, folder: Path) -> None:
     if not AS_ROOT:
         pytest.skip("only root runs the servers as another user")
     (folder / "closed").mkdir(mode=0o700)
@@ -370,27 +374,27 @@ def test_a_folder_that_the_servers_user_cannot_enter(haop: Haop, refused: Refusa
 
 
 @pytest.mark.quick
-def test_an_unknown_user_of_the_servers(refused: Refusals, shop: Path) -> None:
+def test_unknown_server_user_is_refused(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", r"^\[local\].*", '[local]\nuser = "nosuchuser"')
     refused("-C", "shop", "up", says=("local.user", "'nosuchuser'"))
 
 
 @pytest.mark.quick
-def test_root_as_the_user_of_the_servers(refused: Refusals, shop: Path) -> None:
+def test_root_as_server_user_is_refused(refused: Refusals, shop: Path) -> None:
     edit(shop / "haop.toml", r"^\[local\].*", '[local]\nuser = "root"')
     says = "PostgreSQL refuses to run as root" if AS_ROOT else "only root can run servers as another user"
     refused("-C", "shop", "up", says=("local.user", says))
 
 
 @pytest.mark.quick
-def test_a_data_directory_of_another_version(refused: Refusals, shop: Path) -> None:
+def test_data_directory_of_another_version_is_refused(refused: Refusals, shop: Path) -> None:
     (data := shop / ".haop" / "local" / "db2" / "data").mkdir(parents=True)
     (data / "PG_VERSION").write_text("13\n")
     refused("-C", "shop", "up", says=(f"{data} has data of PostgreSQL 13; haop.toml says", "set postgres = 13"))
 
 
 @pytest.mark.quick
-def test_a_data_directory_of_another_cluster(refused: Refusals, shop: Path) -> None:
+def test_data_directory_with_another_system_identifier_is_refused(refused: Refusals, shop: Path) -> None:
     local = shop / ".haop" / "local"
     (control := local / "db2" / "data" / "global" / "pg_control").parent.mkdir(parents=True)
     control.write_bytes(b"\1" + bytes(8191))
@@ -404,28 +408,28 @@ def test_a_data_directory_of_another_cluster(refused: Refusals, shop: Path) -> N
 
 
 @pytest.mark.quick
-def test_a_missing_env(refused: Refusals, shop: Path) -> None:
+def test_missing_env_file_is_refused(refused: Refusals, shop: Path) -> None:
     (shop / ".env").unlink()
     refused("-C", "shop", "up", says=(f"{shop}/.env: cannot be read (No such file", "restore it"))
 
 
 @pytest.mark.quick
-def test_an_env_that_lacks_a_key(refused: Refusals, shop: Path) -> None:
+def test_missing_env_key_is_refused(refused: Refusals, shop: Path) -> None:
     edit(shop / ".env", "^REWIND_PASSWORD=", "REWIND_PASWORD=")
     refused("-C", "shop", "up", says=(f"{shop}/.env: REWIND_PASSWORD is missing", "did you mean 'REWIND_PASWORD'?"))
 
 
 @pytest.mark.quick
-def test_an_env_that_others_can_read(refused: Refusals, shop: Path) -> None:
+def test_world_readable_env_file_is_refused(refused: Refusals, shop: Path) -> None:
     (shop / ".env").chmod(0o644)
     refused("-C", "shop", "status", says=("readable by others (mode 644)", f"chmod 600 {shop}/.env"))
 
 
-# --- Words on the command line
+# --- Command-line arguments
 
 
 @pytest.mark.quick
-def test_values_that_do_not_work_are_not_offered(refused: Refusals) -> None:
+def test_invalid_option_values_are_refused(refused: Refusals) -> None:
     refused("init", "new", "--nodes", "1", says=("--nodes", "2<=x<=9"))
     refused("init", "new", "--nodes", "10", says=("--nodes", "2<=x<=9"))
     refused("init", "new", "--postgres", "14", says=("--postgres", "15<=x<=18"))
@@ -437,7 +441,7 @@ def test_values_that_do_not_work_are_not_offered(refused: Refusals) -> None:
 
 
 @pytest.mark.quick
-def test_wishes_that_would_not_load_write_nothing(refused: Refusals, folder: Path) -> None:
+def test_invalid_init_options_write_nothing(refused: Refusals, folder: Path) -> None:
     refused("init", "new", "--name", "Bad Name", says=("cluster.name: expected a name", "not 'Bad Name'"))
     refused("init", "new", "--database", "my-db", says=("database.name: expected a name", "not 'my-db'"))
     refused("init", "new", "--database", "postgres", says=("database.name", "reserved by PostgreSQL"))
@@ -456,26 +460,26 @@ def test_init_overwrites_nothing(refused: Refusals, folder: Path) -> None:
 @pytest.mark.parametrize(
     "command", [("logs", "--node", "db9"), ("failover", "--to", "db9"), ("rejoin", "db9")], ids=lambda words: words[0]
 )
-def test_an_unknown_node(refused: Refusals, shop: Path, command: tuple[str, ...]) -> None:
+def test_unknown_node_is_refused(refused: Refusals, shop: Path, command: tuple[str, ...]) -> None:
     refused("-C", "shop", *command, says=("there is no node 'db9'", "nodes: db1, db2"))
 
 
 @pytest.mark.quick
-def test_a_since_that_is_no_duration(refused: Refusals, shop: Path) -> None:
+def test_invalid_since_duration_is_refused(refused: Refusals, shop: Path) -> None:
     refused("-C", "shop", "logs", "--since", "yesterday", says=("--since", "10min", "'yesterday'"))
 
 
 @pytest.mark.quick
-def test_a_file_in_stack_that_was_edited_by_hand_is_kept(refused: Refusals, shop: Path) -> None:
+def test_hand_edited_stack_file_is_not_overwritten(refused: Refusals, shop: Path) -> None:
     with (shop / "stack" / "postgresql.conf").open("a") as file:
         file.write("work_mem = '7MB'  # mine\n")
     for command in ("render", "up"):
-        told = refused("-C", "shop", command, says=("stack/postgresql.conf was edited by hand", "haop.toml"))
-        assert "-work_mem = '7MB'  # mine" in told
+        error = refused("-C", "shop", command, says=("stack/postgresql.conf was edited by hand", "haop.toml"))
+        assert "-work_mem = '7MB'  # mine" in error
 
 
 @pytest.mark.quick
-def test_deleting_data_needs_an_answer(haop: Haop, refused: Refusals, shop: Path) -> None:
+def test_down_with_volumes_needs_confirmation(haop: Haop, refused: Refusals, shop: Path) -> None:
     (data := shop / ".haop" / "local" / "db1").mkdir(parents=True)
     refused("-C", "shop", "down", "--volumes", says=("Delete all data of cluster 'shop'?", "not a terminal", "--yes"))
     assert data.exists()
@@ -483,7 +487,7 @@ def test_deleting_data_needs_an_answer(haop: Haop, refused: Refusals, shop: Path
     assert not data.exists()
 
 
-# --- On a running cluster, of processes: the messages are the same, and it costs a second
+# --- On a running cluster. Local runtime only: the messages are the same, and it starts in a second
 
 
 @pytest.fixture(scope="module")
@@ -494,17 +498,17 @@ def live() -> Iterator[Cluster]:
 
 @pytest.fixture
 def on_live(haop: Haop, live: Cluster) -> Iterator[Callable[..., support.Finished]]:
-    """Runs commands in the running project, whose haop.toml and .env are put back afterwards."""
+    """Runs commands in the running project, whose haop.toml and .env are restored afterwards."""
     kept = {path: path.read_text() for path in (live.project.root / "haop.toml", live.project.root / ".env")}
     yield lambda *words: haop("-C", str(live.project.root), *words)
     for path, text in kept.items():
         path.write_text(text)
 
 
-def test_a_wrong_password_is_told_as_that(on_live: Haop, live: Cluster) -> None:
+def test_wrong_password_is_reported_and_blocks_failover(on_live: Haop, live: Cluster) -> None:
     edit(live.project.root / ".env", "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=wrong")
     found = on_live("status")
-    assert found.code == 3, "its primary lives"
+    assert found.code == 3, "the primary is still running"
     assert found.out.count("the server rejects the password in .env") >= 2
     before = snapshot(live.project.root)
     refused = on_live("failover", "--yes")
@@ -515,13 +519,13 @@ def test_a_wrong_password_is_told_as_that(on_live: Haop, live: Cluster) -> None:
     assert on_live("status").code == 0
 
 
-def test_a_bad_setting_leaves_a_running_cluster_alone(on_live: Haop, haop: Haop, live: Cluster) -> None:
+def test_invalid_parameter_leaves_running_cluster_unchanged(on_live: Haop, haop: Haop, live: Cluster) -> None:
     root = live.project.root
     edit(root / "haop.toml", r"^\[postgres.parameters\].*", '[postgres.parameters]\nwork_mem = "much"')
     Refusals(haop, root)("-C", str(root), "up", says=("PostgreSQL rejects its settings", "work_mem"))
 
 
-def test_a_primary_that_answers_is_not_failed_over_nor_rejoined(haop: Haop, live: Cluster) -> None:
+def test_failover_and_rejoin_refuse_a_live_primary(haop: Haop, live: Cluster) -> None:
     root = live.project.root
     refused = Refusals(haop, root)
     refused("-C", str(root), "failover", "--yes", says=("db1 is primary and answers", "haop drill failover"))
@@ -529,12 +533,12 @@ def test_a_primary_that_answers_is_not_failed_over_nor_rejoined(haop: Haop, live
     assert support.primary_of(live) == "db1"
 
 
-def test_a_drill_needs_an_answer(haop: Haop, live: Cluster) -> None:
+def test_drill_needs_confirmation(haop: Haop, live: Cluster) -> None:
     root = live.project.root
     Refusals(haop, root)("-C", str(root), "drill", "failover", says=("Drill 'kill' on db1", "not a terminal", "--yes"))
 
 
-def test_servers_of_root_run_as_somebody_else(haop: Haop, live: Cluster) -> None:
+def test_servers_started_by_root_run_as_another_user(haop: Haop, live: Cluster) -> None:
     if not AS_ROOT:
         pytest.skip("only root runs the servers as another user")
     done = haop("-C", str(live.project.root), "up")
@@ -544,7 +548,7 @@ def test_servers_of_root_run_as_somebody_else(haop: Haop, live: Cluster) -> None
     assert Path(f"/proc/{pid}").stat().st_uid == support.local(live).run_as.uid != 0
 
 
-# --- A full disk, a read-only one: below a whole project of processes; of a volume: tests/compose
+# --- A full or read-only disk under a local project; tests/compose has the same for a volume
 
 
 def mount(*arguments: str) -> None:
@@ -560,10 +564,10 @@ def newest() -> Installation:
 
 @pytest.fixture
 def disk(folder: Path, newest: Installation, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], Path]]:
-    """Gives a small file system of the asked size; asked again, it has another size."""
+    """Mounts a tmpfs of the given size; a second call resizes it."""
     if not AS_ROOT:
         pytest.skip("only root can mount a small file system")
-    if newest.wheel:  # else haop may have to copy it onto the disk, which then is full of that
+    if newest.wheel:  # else haop may have to copy PostgreSQL onto the disk, which would fill it
         monkeypatch.setenv("HAOP_PG_BINDIR", str(preflight.copied(newest, folder)))
     where = folder / "disk"
     where.mkdir()
@@ -586,7 +590,7 @@ def disk(folder: Path, newest: Installation, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def fill(where: Path) -> Path:
-    """Take all that is left."""
+    """Fill the file system."""
     filler = where / "filler"
     with filler.open("wb", buffering=0) as file:
         try:
@@ -598,7 +602,7 @@ def fill(where: Path) -> Path:
 
 
 def nodes_in(where: Path) -> set[str]:
-    """Whose processes live there."""
+    """The nodes that have processes in that folder."""
     found = set()
     for process in psutil.process_iter():
         with suppress(psutil.Error):
@@ -608,7 +612,7 @@ def nodes_in(where: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("size", ["30m", "40m", "64m"], ids=["initialising", "making the database", "cloning"])
-def test_a_disk_that_is_full_for_postgres(haop: Haop, disk: Callable[[str], Path], size: str) -> None:
+def test_full_disk_during_up_is_reported_and_recoverable(haop: Haop, disk: Callable[[str], Path], size: str) -> None:
     where = disk(size)
     support.make_project(where / "shop")
     done = haop("-C", "disk/shop", "up")
@@ -616,7 +620,7 @@ def test_a_disk_that_is_full_for_postgres(haop: Haop, disk: Callable[[str], Path
     errors = [line for line in done.err.splitlines() if line.startswith("error: ")]
     assert len(errors) == 1
     assert "No space left on device" in errors[0]
-    staying = {"db1"} if size != "30m" else set()  # a primary that is whole, if it found room, and its log's keeper
+    staying = {"db1"} if size != "30m" else set()  # a complete primary, if it fitted, and its log writer
     wait_until(lambda: nodes_in(where) <= staying, deadline=20, waiting_for="what haop up started to end")
     disk("500m")
     again = haop("-C", "disk/shop", "up")
@@ -624,7 +628,7 @@ def test_a_disk_that_is_full_for_postgres(haop: Haop, disk: Callable[[str], Path
     assert haop("-C", "disk/shop", "status").code == 0
 
 
-def test_a_disk_that_is_full_for_haop(haop: Haop, disk: Callable[[str], Path]) -> None:
+def test_full_disk_stops_init_and_up_cleanly(haop: Haop, disk: Callable[[str], Path]) -> None:
     where = disk("300m")
     support.make_project(where / "shop")
     filler = fill(where)
@@ -641,7 +645,7 @@ def test_a_disk_that_is_full_for_haop(haop: Haop, disk: Callable[[str], Path]) -
     assert haop("-C", "disk/shop", "up").code == 0
 
 
-def test_a_disk_that_is_full_for_a_copy_of_postgres(newest: Installation, disk: Callable[[str], Path]) -> None:
+def test_full_disk_leaves_no_partial_copy_of_postgres(newest: Installation, disk: Callable[[str], Path]) -> None:
     if not newest.wheel:
         pytest.skip("this machine's newest PostgreSQL is not a wheel, and is never copied")
     where = disk("10m")
@@ -651,7 +655,7 @@ def test_a_disk_that_is_full_for_a_copy_of_postgres(newest: Installation, disk: 
     assert list(where.iterdir()) == []
 
 
-def test_a_disk_that_is_mounted_read_only(refused: Refusals, disk: Callable[[str], Path]) -> None:
+def test_read_only_disk_is_refused(refused: Refusals, disk: Callable[[str], Path]) -> None:
     where = disk("300m")
     support.make_project(where / "shop")
     mount("-o", "remount,ro", str(where))
@@ -661,5 +665,5 @@ def test_a_disk_that_is_mounted_read_only(refused: Refusals, disk: Callable[[str
 
 @pytest.mark.quick
 @pytest.mark.parametrize("time", ["99999999999h", "soon"])
-def test_a_pause_without_an_end_that_can_be_reckoned(refused: Refusals, shop: Path, time: str) -> None:
+def test_invalid_guard_pause_duration_is_refused(refused: Refusals, shop: Path, time: str) -> None:
     refused("-C", "shop", "guard", "pause", "--for", time, says=(f"--for {time}",))

@@ -1,4 +1,4 @@
-"""Each command does what its --help says, and prints what it promises where it promises it."""
+"""The commands: each does what its --help says, and prints to the documented stream."""
 
 import json
 import os
@@ -47,7 +47,7 @@ SPEC_KEYS = {
     "pooler": {"port", "size", "pause_timeout"},
     "compatibility": {"psql_superuser", "former_event_names"},
 }
-# What only one runtime has. [web] is a comment: its image and its build exclude each other.
+# Keys that only one runtime has. [web] is commented out: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}
 OFFSITE = {"host_key", "store", "endpoint", "region", "limit"}
 BACKUP = {"accept_same_disk", "repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
@@ -80,14 +80,14 @@ def folder() -> Iterator[Path]:
 def shop(folder: Path) -> Iterator[Cluster]:
     """A running cluster that the tests below share; each leaves it healthy. A drill loses nothing there: it is sync.
 
-    Of processes: these tests look at every file and every process of it. What a command says of containers is tested
-    where it differs, in tests/compose.
+    It uses the local runtime, because these tests inspect its files and processes. Output that differs for
+    containers is tested in tests/compose.
     """
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         yield cluster
 
 
-def made(haop: Haop, name: str, *options: str, runtime: str = "local") -> support.Finished:
+def init_project(haop: Haop, name: str, *options: str, runtime: str = "local") -> support.Finished:
     done = haop("init", name, "--runtime", runtime, "--first-port", str(support.free_ports(9)), *options)
     assert done.code == 0, done.err
     return done
@@ -97,7 +97,7 @@ def mode(path: Path) -> int:
     return path.stat().st_mode & 0o777
 
 
-def in_a_process(*argv: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
+def run_subprocess(*argv: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         argv, cwd=cwd, env={**os.environ, **environment}, capture_output=True, text=True, check=False, timeout=60
     )
@@ -108,7 +108,7 @@ def in_a_process(*argv: str, cwd: Path, **environment: str) -> subprocess.Comple
 
 @pytest.mark.quick
 def test_init_writes_the_files_with_their_modes(haop: Haop, folder: Path) -> None:
-    done = made(haop, "modes")
+    done = init_project(haop, "modes")
     root = folder / "modes"
     assert f"{root}: cluster 'modes', PostgreSQL {support.available()[-1]}, local, async, db1 on " in done.out
     assert "cd modes && haop up" in done.out
@@ -123,9 +123,9 @@ def test_init_writes_the_files_with_their_modes(haop: Haop, folder: Path) -> Non
 
 
 @pytest.mark.quick
-def test_secrets_are_random_and_the_example_has_none(haop: Haop, folder: Path) -> None:
-    made(haop, "one")
-    made(haop, "two")
+def test_passwords_are_random_and_absent_from_env_example(haop: Haop, folder: Path) -> None:
+    init_project(haop, "one")
+    init_project(haop, "two")
     one, two = (dotenv.dotenv_values(folder / name / ".env") for name in ("one", "two"))
     example = dotenv.dotenv_values(folder / "one" / ".env.example")
     assert one.keys() == two.keys() == example.keys()
@@ -138,7 +138,7 @@ def test_secrets_are_random_and_the_example_has_none(haop: Haop, folder: Path) -
 
 
 @pytest.mark.quick
-def test_haop_toml_loads_as_it_was_asked_for(haop: Haop, folder: Path) -> None:
+def test_init_options_reach_haop_toml(haop: Haop, folder: Path) -> None:
     first = support.free_ports(3)
     oldest = support.available()[0]
     done = haop(
@@ -169,7 +169,7 @@ def test_haop_toml_loads_as_it_was_asked_for(haop: Haop, folder: Path) -> None:
 
 
 def uncommented(text: str) -> str:
-    """haop.toml with everything switched on that it shows as a comment."""
+    """haop.toml with all its commented-out tables and keys enabled."""
     return re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", text, flags=re.MULTILINE)
 
 
@@ -178,33 +178,33 @@ def uncommented(text: str) -> str:
 def test_haop_toml_names_every_key_and_all_of_them_load(
     haop: Haop, folder: Path, runtime: str, left_out: str | None
 ) -> None:
-    made(haop, f"every-{runtime}-{left_out}", runtime=runtime)
+    init_project(haop, f"every-{runtime}-{left_out}", runtime=runtime)
     text = uncommented((folder / f"every-{runtime}-{left_out}" / "haop.toml").read_text())
     text = text.replace('durability = "async"', 'durability = "sync"')  # for sync_strict
     wanted = {**SPEC_KEYS, **RUNTIME_KEYS[runtime]}
-    told = tomllib.loads(text)
-    assert {name: set(told[name][0] if name == "nodes" else told[name]) for name in wanted} == wanted
-    assert told.keys() == wanted.keys() | {"postgres"}
+    document = tomllib.loads(text)
+    assert {name: set(document[name][0] if name == "nodes" else document[name]) for name in wanted} == wanted
+    assert document.keys() == wanted.keys() | {"postgres"}
     if left_out:
         head, web = text.split("\n[web]", 1)
-        told = tomllib.loads(f"{head}\n[web]" + re.sub(rf"^{left_out} = .*", "", web, flags=re.MULTILINE))
-        del told["notify"]  # [monitoring] sends the messages
-    spec = ClusterSpec.from_toml(told, sidecar_kinds())
+        document = tomllib.loads(f"{head}\n[web]" + re.sub(rf"^{left_out} = .*", "", web, flags=re.MULTILINE))
+        del document["notify"]  # [monitoring] sends the messages
+    spec = ClusterSpec.from_toml(document, sidecar_kinds())
     assert spec.runtime == runtime
     assert ("web" in spec.sidecars) == (runtime == "compose")
 
 
 @pytest.mark.quick
-def test_the_defaults_that_haop_toml_tells_are_the_defaults(haop: Haop, folder: Path) -> None:
-    made(haop, "defaults", runtime="compose")
+def test_defaults_documented_in_haop_toml_are_correct(haop: Haop, folder: Path) -> None:
+    init_project(haop, "defaults", runtime="compose")
     text = (folder / "defaults" / "haop.toml").read_text()
     document = tomllib.loads(text)
     spec = ClusterSpec.from_toml(document, sidecar_kinds())
-    told = {
+    documented = {
         match[1]: match[2] for match in re.finditer(r"^(?:# )?(\w+) = .*\(?default:? (\w[\w:.]*)", text, re.MULTILINE)
     }
-    assert told["shm_size"] == spec.compose.shm_size
-    assert told["enabled"] == "true"
+    assert documented["shm_size"] == spec.compose.shm_size
+    assert documented["enabled"] == "true"
     del document["redis"]
     bare = ClusterSpec.from_toml({**document, "web": {"image": "shop"}}, sidecar_kinds())
     redis, web = bare.sidecars["redis"], bare.sidecars["web"]
@@ -216,7 +216,7 @@ def test_the_defaults_that_haop_toml_tells_are_the_defaults(haop: Haop, folder: 
 # --- init: the runtime
 
 
-def test_where_an_engine_answers_init_chooses_compose_and_says_why(haop: Haop, folder: Path) -> None:
+def test_init_chooses_compose_if_docker_is_available(haop: Haop, folder: Path) -> None:
     require_compose()
     done = haop("init", "chosen")
     assert done.code == 0, done.err
@@ -232,7 +232,7 @@ def test_where_an_engine_answers_init_chooses_compose_and_says_why(haop: Haop, f
 
 @pytest.mark.quick
 @pytest.mark.usefixtures("no_engine")
-def test_where_no_engine_answers_init_chooses_processes_and_says_why(haop: Haop, folder: Path) -> None:
+def test_init_chooses_local_without_docker(haop: Haop, folder: Path) -> None:
     done = haop("init", "no-engine")
     assert done.code == 0, done.err
     (line,) = (line for line in done.out.splitlines() if line.startswith("runtime "))
@@ -245,7 +245,7 @@ def test_where_no_engine_answers_init_chooses_processes_and_says_why(haop: Haop,
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
 @pytest.mark.parametrize("engine", ["an engine", "no engine"])
-def test_the_option_decides(
+def test_runtime_option_overrides_detection(
     haop: Haop, folder: Path, request: pytest.FixtureRequest, runtime: str, engine: str
 ) -> None:
     if engine == "no engine":
@@ -253,16 +253,16 @@ def test_the_option_decides(
     else:
         require_compose()
     name = f"{runtime}-{engine[:2]}".strip()
-    done = made(haop, name, runtime=runtime)
+    done = init_project(haop, name, runtime=runtime)
     assert f", {runtime}, async, " in done.out
     assert "runtime " not in done.out, "nothing was chosen, so there is no reason to give"
     assert load(folder / name).spec.runtime == runtime
 
 
 @pytest.mark.quick
-def test_a_password_of_redis_is_made_where_there_is_a_redis(haop: Haop, folder: Path) -> None:
-    made(haop, "with-redis", runtime="compose")
-    made(haop, "without-redis", runtime="local")
+def test_redis_password_is_generated_only_with_redis(haop: Haop, folder: Path) -> None:
+    init_project(haop, "with-redis", runtime="compose")
+    init_project(haop, "without-redis", runtime="local")
     for name, there in (("with-redis", True), ("without-redis", False)):
         for file in (".env", ".env.example"):
             assert ("REDIS_PASSWORD" in dotenv.dotenv_values(folder / name / file)) == there, (name, file)
@@ -273,8 +273,8 @@ def test_a_password_of_redis_is_made_where_there_is_a_redis(haop: Haop, folder: 
 
 
 @pytest.mark.quick
-def test_init_twice_says_so_and_changes_nothing(haop: Haop, folder: Path) -> None:
-    made(haop, "twice")
+def test_second_init_changes_nothing(haop: Haop, folder: Path) -> None:
+    init_project(haop, "twice")
     before = {path: path.read_bytes() for path in (folder / "twice").rglob("*") if path.is_file()}
     again = haop("init", "twice", "--nodes", "5")
     assert again.code == 0
@@ -287,7 +287,7 @@ def test_init_twice_says_so_and_changes_nothing(haop: Haop, folder: Path) -> Non
 
 @pytest.mark.quick
 def test_render_check_exits_3_with_a_diff_when_stale(haop: Haop, folder: Path) -> None:
-    made(haop, "stale")
+    init_project(haop, "stale")
     fresh = haop("-C", "stale", "render", "--check")
     assert (fresh.code, fresh.out) == (0, "stack/ is up to date\n")
     config, rendered = folder / "stale" / "haop.toml", folder / "stale" / "stack" / "postgresql.conf"
@@ -312,7 +312,7 @@ def test_render_check_exits_3_with_a_diff_when_stale(haop: Haop, folder: Path) -
 
 # --- Help, version, start-up
 
-HAVE_CODES_OF_THEIR_OWN = {
+WITH_OWN_EXIT_CODES = {
     (), ("up",), ("restart",), ("status",), ("check",), ("doctor",), ("render",), ("switchover",), ("failover",),
     ("rejoin",), ("rebuild",), ("drill", "failover"), ("drill", "heal"), ("drill", "show"), ("psql",),
 }  # fmt: skip
@@ -334,13 +334,13 @@ def test_help_of_every_command_has_examples(haop: Haop, command: tuple[str, ...]
     assert done.code == 0
     assert re.search(r"^ +Examples:\n +(sudo )?haop ", done.out, re.MULTILINE), done.out
     assert re.match(r"Usage: .*\n( +.*\n)*\n  \S", done.out), "what it does, in words"
-    assert ("Exit codes:" in done.out) or command not in HAVE_CODES_OF_THEIR_OWN
+    assert ("Exit codes:" in done.out) or command not in WITH_OWN_EXIT_CODES
     assert not done.err
     assert haop(*command, "-h").out == done.out
 
 
 @pytest.mark.quick
-def test_wherever_a_node_is_named_the_shell_completes_it() -> None:
+def test_node_arguments_have_shell_completion() -> None:
     def at(path: tuple[str, ...]) -> Any:
         command: Any = typer.main.get_command(app)
         for name in path:
@@ -358,8 +358,8 @@ def test_wherever_a_node_is_named_the_shell_completes_it() -> None:
 
 
 @pytest.mark.quick
-def test_help_tells_the_exit_codes(haop: Haop) -> None:
-    told = haop("--help").out
+def test_help_lists_exit_codes(haop: Haop) -> None:
+    text = haop("--help").out
     codes = (
         "0  success",
         "1  failed",
@@ -370,7 +370,7 @@ def test_help_tells_the_exit_codes(haop: Haop) -> None:
         "130  interrupted",
     )
     for line in codes:
-        assert line in told
+        assert line in text
 
 
 @pytest.mark.quick
@@ -380,7 +380,7 @@ def test_version(haop: Haop) -> None:
 
 @pytest.mark.quick
 @pytest.mark.parametrize("option", ["--version", "--help"])
-def test_nothing_heavy_is_imported_before_it_is_needed(folder: Path, option: str) -> None:
+def test_help_and_version_import_no_heavy_library(folder: Path, option: str) -> None:
     program = (
         "import sys\n"
         f"sys.argv = ['haop', {option!r}]\n"
@@ -388,17 +388,17 @@ def test_nothing_heavy_is_imported_before_it_is_needed(folder: Path, option: str
         "try:\n    main()\n"
         "finally:\n    print(*sorted({name.partition('.')[0] for name in sys.modules}), file=sys.stderr)\n"
     )
-    done = in_a_process(sys.executable, "-c", program, cwd=folder)
+    done = run_subprocess(sys.executable, "-c", program, cwd=folder)
     loaded = set(done.stderr.split())
     assert {"haop", "typer"} <= loaded
     assert not loaded & {"psycopg", "docker", "jinja2", "rich", "psutil", "cryptography", "dotenv"}
 
 
-# --- On a running cluster: what is printed, and where
+# --- On a running cluster: standard output and standard error
 
 
 @pytest.mark.core("local", "user")
-def test_json_is_all_that_is_on_standard_output(haop: Haop, shop: Cluster) -> None:
+def test_json_option_prints_only_json_on_stdout(haop: Haop, shop: Cluster) -> None:
     status = haop("-C", "shop", "status", "--json")
     assert status.code == 0
     document = json.loads(status.out)
@@ -415,12 +415,12 @@ def test_json_is_all_that_is_on_standard_output(haop: Haop, shop: Cluster) -> No
 
 
 @pytest.mark.core
-def test_up_ends_with_what_dsn_prints(haop: Haop, shop: Cluster) -> None:
+def test_up_prints_the_dsn_last(haop: Haop, shop: Cluster) -> None:
     assert haop("-C", "shop", "up").out.splitlines()[-1].strip() == haop("-C", "shop", "dsn").out.strip()
 
 
 @pytest.mark.quick
-def test_quiet_asks_nothing_blindly_and_still_reminds(
+def test_quiet_still_shows_confirmations_and_reminders(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("haop.cli.output.console.ERR.quiet", True)
@@ -429,15 +429,15 @@ def test_quiet_asks_nothing_blindly_and_still_reminds(
     assert not consent(yes=False)(["remove db3"])
     assert "remove db3" in capsys.readouterr().err
     assert consent(yes=True)(["remove db3"])
-    assert "remove db3" not in capsys.readouterr().err, "nobody is asked"
-    made = support.make_project(folder / "quiet")
-    intent.begin(made.project, "switchover", "db1")
-    healing.remind(made)
+    assert "remove db3" not in capsys.readouterr().err, "--yes skips the prompt"
+    cluster = support.make_project(folder / "quiet")
+    intent.begin(cluster.project, "switchover", "db1")
+    healing.remind(cluster)
     assert "haop up" in capsys.readouterr().err
 
 
 @pytest.mark.core("local", "user")
-def test_failover_and_rejoin_by_hand(haop: Haop, shop: Cluster) -> None:
+def test_manual_failover_and_rejoin(haop: Haop, shop: Cluster) -> None:
     shop.runtime.kill("db1")
     assert haop("-C", "shop", "status").code == 4
     plan = haop("-C", "shop", "failover", "--dry-run", "--json")
@@ -454,7 +454,7 @@ def test_failover_and_rejoin_by_hand(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", "shop", "failover", "--yes", "--json")
     assert done.code == 0, done.err
     assert json.loads(done.out)["done"] is True
-    assert "db2 promoted" in done.err, "progress is told beside JSON too"
+    assert "db2 promoted" in done.err, "progress goes to stderr with --json, too"
     assert support.primary_of(shop) == "db2"
     assert haop("-C", "shop", "status").code == 3
     plan = haop("-C", "shop", "rejoin", "db1", "--dry-run", "--json")
@@ -470,7 +470,7 @@ def test_failover_and_rejoin_by_hand(haop: Haop, shop: Cluster) -> None:
 
 def test_output_without_a_terminal_has_no_escape_sequences(folder: Path, shop: Cluster) -> None:
     for command in (("status",), ("up",), ("events",), ("logs",), ("--help",), ("render", "--check")):
-        done = in_a_process(*HAOP, "-C", "shop", *command, cwd=folder, TERM="xterm-256color")
+        done = run_subprocess(*HAOP, "-C", "shop", *command, cwd=folder, TERM="xterm-256color")
         assert done.returncode == 0, done.stderr
         assert ESCAPE not in done.stdout + done.stderr, command
 
@@ -484,17 +484,17 @@ def on_a_terminal(*argv: str, cwd: Path, **environment: str) -> str:
             argv, cwd=cwd, stdin=side, stdout=side, stderr=side, env={**kept, "TERM": "xterm-256color", **environment}
         )
         os.close(side)
-        told = b""
+        printed = b""
         try:
             while piece := output.read(2**16):
-                told += piece
-        except OSError:  # Linux says EIO once nobody holds the other side
+                printed += piece
+        except OSError:  # Linux returns EIO once the other side is closed
             pass
         assert child.wait(timeout=30) == 0
-    return told.decode()
+    return printed.decode()
 
 
-def test_no_color_takes_the_colours_away(folder: Path, shop: Cluster) -> None:
+def test_no_color_disables_colours(folder: Path, shop: Cluster) -> None:
     colour = re.compile(ESCAPE + r"\[[\d;]*\b(3[0-8]|4[0-8]|9[0-7]|10[0-7])[;m]")
     argv = (*HAOP, "-C", "shop", "status")
     assert colour.search(on_a_terminal(*argv, cwd=folder))
@@ -506,7 +506,7 @@ def test_no_color_takes_the_colours_away(folder: Path, shop: Cluster) -> None:
 # --- logs, events
 
 
-def fail_on(cluster: Cluster, node: str, mark: str) -> None:
+def log_error_on(cluster: Cluster, node: str, mark: str) -> None:
     """Leave an error with a mark in a node's log."""
     link = connect_as(cluster, node, "postgres", cluster.secrets.postgres_password)
     with link, pytest.raises(psycopg.errors.UndefinedColumn):
@@ -529,7 +529,7 @@ def log_entries(haop: Haop, *options: str) -> list[dict[str, str]]:
 @pytest.mark.core("local", "user")
 def test_logs_are_merged_by_time(haop: Haop, shop: Cluster) -> None:
     for node in ("db2", "db1", "db2"):
-        fail_on(shop, node, "in_turn")
+        log_error_on(shop, node, "in_turn")
         time.sleep(0.01)
     entries = log_entries(haop)
     assert [entry["at"] for entry in entries] == sorted(entry["at"] for entry in entries)
@@ -539,28 +539,28 @@ def test_logs_are_merged_by_time(haop: Haop, shop: Cluster) -> None:
 
 
 @pytest.mark.core
-def test_logs_of_one_node_a_level_a_time(haop: Haop, shop: Cluster) -> None:
-    fail_on(shop, "db2", "early")
+def test_logs_filter_by_node_level_and_time(haop: Haop, shop: Cluster) -> None:
+    log_error_on(shop, "db2", "early")
     assert {entry["node"] for entry in log_entries(haop, "--node", "db2")} == {"db2"}
-    grave = log_entries(haop, "--level", "error")
-    assert {entry["level"] for entry in grave} <= {"error", "fatal", "panic"}
-    assert any('"early"' in entry["message"] for entry in grave)
+    errors = log_entries(haop, "--level", "error")
+    assert {entry["level"] for entry in errors} <= {"error", "fatal", "panic"}
+    assert any('"early"' in entry["message"] for entry in errors)
     assert not [entry for entry in log_entries(haop, "--level", "panic") if entry["level"] != "panic"]
     with (shop.project.state / "local" / "db2" / "log").open("a") as log:
         log.write("2020-01-01 00:00:00.000 UTC [7] ERROR:  ancient\n")
     assert "ancient" in {entry["message"] for entry in log_entries(haop, "--level", "error")}
-    young = {entry["message"] for entry in log_entries(haop, "--since", "10m", "--level", "error")}
-    assert "ancient" not in young
-    assert any('"early"' in message for message in young)
+    recent = {entry["message"] for entry in log_entries(haop, "--since", "10m", "--level", "error")}
+    assert "ancient" not in recent
+    assert any('"early"' in message for message in recent)
 
 
-def test_logs_for_people_name_node_and_level(haop: Haop, shop: Cluster) -> None:
-    fail_on(shop, "db1", "for_people")
+def test_text_logs_show_node_and_level(haop: Haop, shop: Cluster) -> None:
+    log_error_on(shop, "db1", "for_people")
     line = next(line for line in haop("-C", "shop", "logs").out.splitlines() if '"for_people"' in line)
     assert re.match(r"\d\d:\d\d:\d\d\.\d{3} db1 +error +", line)
 
 
-def test_equal_entries_in_a_row_are_one_for_people_and_all_for_programs(haop: Haop, shop: Cluster) -> None:
+def test_repeated_log_entries_collapse_in_text_but_not_json(haop: Haop, shop: Cluster) -> None:
     with connect_as(shop, "db1", "postgres", shop.secrets.postgres_password) as link:
         for _ in range(3):
             with pytest.raises(psycopg.errors.UndefinedColumn):
@@ -570,7 +570,7 @@ def test_equal_entries_in_a_row_are_one_for_people_and_all_for_programs(haop: Ha
     assert len([entry for entry in log_entries(haop) if 'column "thrice"' in entry["message"]]) == 3
 
 
-def test_what_a_client_wrote_steers_no_terminal(haop: Haop, shop: Cluster) -> None:
+def test_logs_escape_control_characters(haop: Haop, shop: Cluster) -> None:
     link = connect_as(shop, "db1", "postgres", shop.secrets.postgres_password)
     with link, pytest.raises(psycopg.errors.UndefinedColumn):
         link.execute(b'SELECT "\x1b[2Jsteered"')
@@ -578,7 +578,7 @@ def test_what_a_client_wrote_steers_no_terminal(haop: Haop, shop: Cluster) -> No
     assert '"\\x1b[2Jsteered"' in line
 
 
-def test_following_the_logs_sees_what_is_new(folder: Path, shop: Cluster) -> None:
+def test_logs_follow_shows_new_entries(folder: Path, shop: Cluster) -> None:
     child = subprocess.Popen(
         [*HAOP, "-C", "shop", "logs", "-f", "--node", "db1", "--since", "1m"],
         cwd=folder,
@@ -588,18 +588,18 @@ def test_following_the_logs_sees_what_is_new(folder: Path, shop: Cluster) -> Non
     assert child.stdout
     assert child.stderr
     try:
-        fail_on(shop, "db1", "followed")
-        told, end = b"", time.monotonic() + 20
-        while b'"followed"' not in told:
-            assert time.monotonic() < end, told
+        log_error_on(shop, "db1", "followed")
+        output, end = b"", time.monotonic() + 20
+        while b'"followed"' not in output:
+            assert time.monotonic() < end, output
             if select.select([child.stdout], [], [], 0.2)[0]:
-                told += os.read(child.stdout.fileno(), 2**16)
-        # Its first sight of the log may have held that line already; the second cannot.
-        fail_on(shop, "db1", "followed_on")
-        while b'"followed_on"' not in told:
-            assert time.monotonic() < end, told
+                output += os.read(child.stdout.fileno(), 2**16)
+        # The first line may have been in the initial read of the log; the second cannot.
+        log_error_on(shop, "db1", "followed_on")
+        while b'"followed_on"' not in output:
+            assert time.monotonic() < end, output
             if select.select([child.stdout], [], [], 0.2)[0]:
-                told += os.read(child.stdout.fileno(), 2**16)
+                output += os.read(child.stdout.fileno(), 2**16)
         child.send_signal(signal.SIGINT)
         assert child.wait(timeout=10) == 130
         assert b"Traceback" not in child.stderr.read()
@@ -625,9 +625,9 @@ def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> 
     ] == events[-2:]
     assert haop("-C", "shop", "events", "--since", "1h", "--last", "1").out.count("\n") == 1
     assert haop("-C", "shop", "events", "--since", "1ms").out == ""
-    told = haop("-C", "shop", "events").out
+    text = haop("-C", "shop", "events").out
     assert re.search(
-        r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d \S+ failover done in \d+\.\d s: fenced db1; ", told, re.MULTILINE
+        r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d \S+ failover done in \d+\.\d s: fenced db1; ", text, re.MULTILINE
     )
 
 
@@ -635,7 +635,7 @@ def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> 
 
 
 @pytest.mark.core
-def test_the_replication_role_replicates_and_does_nothing_else(shop: Cluster) -> None:
+def test_replication_role_can_only_replicate(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
     for database in ("postgres", "template1", "shop"):
         with pytest.raises(psycopg.OperationalError, match="permission denied for database"):
@@ -647,7 +647,7 @@ def test_the_replication_role_replicates_and_does_nothing_else(shop: Cluster) ->
     assert support.sql(shop, primary, member) == [(0,)]
 
 
-def test_the_rewind_role_has_its_functions(shop: Cluster) -> None:
+def test_rewind_role_can_execute_only_pg_rewind_functions(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
     functions = (
         "pg_ls_dir(text, boolean, boolean)",
@@ -665,7 +665,7 @@ def test_the_rewind_role_has_its_functions(shop: Cluster) -> None:
 
 
 @pytest.mark.core
-def test_the_monitor_sees_and_changes_nothing(shop: Cluster) -> None:
+def test_monitor_role_is_read_only(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
     for database in ("postgres", "shop"):
         with connect_as(shop, primary, own.monitor_user, own.monitor_password, database) as link:
@@ -687,12 +687,12 @@ def test_the_owner_owns_the_database_and_is_no_superuser(shop: Cluster) -> None:
         connect_as(shop, primary, spec.owner, "wrong", spec.database)
 
 
-# --- Where it is called
+# --- The working directory
 
 
-def test_from_a_sub_folder_and_from_elsewhere(haop: Haop, folder: Path, shop: Cluster) -> None:
-    below = in_a_process(*HAOP, "status", "--json", cwd=shop.project.root / "stack")
+def test_project_is_found_from_a_subfolder_or_with_the_c_option(haop: Haop, folder: Path, shop: Cluster) -> None:
+    below = run_subprocess(*HAOP, "status", "--json", cwd=shop.project.root / "stack")
     assert json.loads(below.stdout)["cluster"] == "shop"
-    elsewhere = in_a_process(*HAOP, "-C", str(shop.project.root), "status", "--json", cwd=Path("/"))
+    elsewhere = run_subprocess(*HAOP, "-C", str(shop.project.root), "status", "--json", cwd=Path("/"))
     assert json.loads(elsewhere.stdout)["cluster"] == "shop"
     assert haop("-C", "shop/stack", "status").code == 0

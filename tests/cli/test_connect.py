@@ -1,6 +1,6 @@
-"""psql and dsn: they really connect; and how haop ends when it is told to.
+"""`haop psql` and `haop dsn` against real servers; and how haop exits on signals.
 
-Of processes; what containers add is in tests/compose/test_secrets.py.
+Local runtime only. The tests for containers are in tests/compose/test_secrets.py.
 """
 
 import ast
@@ -41,7 +41,7 @@ def folder() -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def shop(folder: Path) -> Iterator[Cluster]:
-    """A pair with TLS, which the system's build has and the wheel's has not, and an odd password of the owner."""
+    """A pair with TLS (the system's build has it, the wheel's does not); the owner's password needs escaping."""
     made = support.make_project(folder / "shop", postgres=require(15), durability="sync")
     env = made.project.root / ".env"
     env.write_text(
@@ -64,7 +64,7 @@ def psql(folder: Path, *arguments: str, stdin: str = "") -> support.Finished:
 
 
 @pytest.mark.core
-def test_psql_is_the_owners_or_the_superusers_on_the_node_that_was_meant(folder: Path, shop: Cluster) -> None:
+def test_psql_connects_as_the_chosen_role_to_the_chosen_node(folder: Path, shop: Cluster) -> None:
     ask = "SELECT current_user, current_database(), pg_is_in_recovery(), inet_server_port()"
     for where, answer in (
         ((), ("shop", "shop", "f", "db1")),
@@ -77,7 +77,7 @@ def test_psql_is_the_owners_or_the_superusers_on_the_node_that_was_meant(folder:
         assert (done.code, done.out, done.err) == (0, f"{','.join(words)},{shop.project.spec.node(node).port}\n", "")
 
 
-def test_psql_passes_input_output_and_the_rest_through(folder: Path, shop: Cluster) -> None:
+def test_psql_passes_through_stdin_stdout_and_options(folder: Path, shop: Cluster) -> None:
     script = "CREATE TEMP TABLE t (n int);\nCOPY t FROM STDIN;\n1\n2\n\\.\nSELECT sum(n) FROM t;\n"
     assert psql(folder, "--", "-X", "-Atq", stdin=script).out == "3\n"
     assert psql(folder, "-c", "SELECT 1", "-c", "SELECT 2", "--", "--csv", "-t").out == "1\n2\n"
@@ -85,7 +85,7 @@ def test_psql_passes_input_output_and_the_rest_through(folder: Path, shop: Clust
     assert owner.out == "shop\n", owner.err
 
 
-def test_psql_that_fails_is_exit_1_and_a_bad_question_exit_2(folder: Path, haop: Haop, shop: Cluster) -> None:
+def test_psql_exits_1_on_sql_error_and_2_on_bad_arguments(folder: Path, haop: Haop, shop: Cluster) -> None:
     failed = psql(folder, "-c", "SELECT pear")
     assert (failed.code, failed.out) == (1, "")
     assert failed.err.startswith('ERROR:  column "pear" does not exist')
@@ -94,16 +94,16 @@ def test_psql_that_fails_is_exit_1_and_a_bad_question_exit_2(folder: Path, haop:
         assert haop("-C", "shop", "psql", *asked, "-c", "SELECT 1").code == 2
 
 
-def test_the_password_is_in_a_closed_file_that_is_gone_afterwards(folder: Path, shop: Cluster) -> None:
-    """While psql runs, and when haop is ended in the middle: SIGTERM ends psql, too."""
+def test_psql_passfile_is_private_and_removed(folder: Path, shop: Cluster) -> None:
+    """Checked while psql runs, and after haop is terminated: SIGTERM stops psql, too."""
     environment = {**os.environ, "PGHOST": "nowhere.example", "PGSERVICE": "nobody", "PGTARGETSESSIONATTRS": "standby"}
     argv = (*HAOP, "psql", "--superuser", "-c", "SELECT pg_sleep(60)")
     with subprocess.Popen(argv, cwd=folder, stderr=subprocess.PIPE, text=True, env=environment) as sleeping:
         try:
             wait_until(lambda: support.sql(shop, "db1", ASLEEP), deadline=30, waiting_for="psql to sleep")
             child = int(Path(f"/proc/{sleeping.pid}/task/{sleeping.pid}/children").read_text().split()[0])
-            told = Path(f"/proc/{child}/environ").read_text()
-            variables = dict(word.split("=", 1) for word in told.split("\0") if word)
+            environ = Path(f"/proc/{child}/environ").read_text()
+            variables = dict(word.split("=", 1) for word in environ.split("\0") if word)
             passfile = Path(variables["PGPASSFILE"])
             assert (variables["PGSSLMODE"], "PGSERVICE" in variables) == ("verify-full", False)
             assert shop.secrets.postgres_password in passfile.read_text()
@@ -128,8 +128,8 @@ def dsn(haop: Haop, *options: str) -> str:
     return done.out.rstrip("\n")
 
 
-def connects(cluster: Cluster, *, read: bool, conninfo: str = "", **parameters: Any) -> None:
-    """As the owner, over TLS, to the primary, or to the standby for reading."""
+def assert_connects(cluster: Cluster, *, read: bool, conninfo: str = "", **parameters: Any) -> None:
+    """The owner connects over TLS to the primary, or with `read` to the standby."""
     with psycopg.connect(conninfo, **parameters) as link:
         ask = b"SELECT current_user, current_database(), pg_is_in_recovery(), ssl FROM pg_stat_ssl WHERE pid = "
         assert link.execute(ask + b"pg_backend_pid()").fetchone() == ("shop", "shop", read, True)
@@ -139,19 +139,19 @@ def connects(cluster: Cluster, *, read: bool, conninfo: str = "", **parameters: 
 
 @pytest.mark.core
 @pytest.mark.parametrize("read", [False, True], ids=["write", "read"])
-def test_libpq_django_and_sqlalchemy_really_connect(haop: Haop, shop: Cluster, read: bool) -> None:
+def test_libpq_django_and_sqlalchemy_dsns_connect(haop: Haop, shop: Cluster, read: bool) -> None:
     options = ("--read",) if read else ()
-    connects(shop, read=read, conninfo=dsn(haop, *options))
+    assert_connects(shop, read=read, conninfo=dsn(haop, *options))
     text = dsn(haop, *options, "--format", "django")
-    told = ast.literal_eval(text.removeprefix("DATABASES = "))["default"]
-    assert told["ENGINE"] == "django.db.backends.postgresql"
+    database = ast.literal_eval(text.removeprefix("DATABASES = "))["default"]
+    assert database["ENGINE"] == "django.db.backends.postgresql"
     names = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
-    connects(shop, read=read, **{names[key]: told[key] for key in names}, **told["OPTIONS"])
+    assert_connects(shop, read=read, **{names[key]: database[key] for key in names}, **database["OPTIONS"])
     url = urlsplit(dsn(haop, *options, "--format", "sqlalchemy"))
     query = parse_qsl(url.query, strict_parsing=True)
     places = [value.split(":") for key, value in query if key == "host"]
     assert (url.scheme, url.hostname) == ("postgresql+psycopg", None)
-    connects(
+    assert_connects(
         shop,
         read=read,
         user=url.username,
@@ -193,7 +193,7 @@ FORMATS = ("libpq", "django", "sqlalchemy", "jdbc", "npgsql", "go", "env", "asyn
 
 
 @pytest.mark.parametrize("form", FORMATS)
-def test_the_password_is_hidden_unless_it_is_asked_for(haop: Haop, shop: Cluster, form: str) -> None:
+def test_dsn_hides_the_password_by_default(haop: Haop, shop: Cluster, form: str) -> None:
     done = haop("-C", "shop", "dsn", "--format", form)
     assert "--show-password" in done.err
     document = json.loads(haop("-C", "shop", "dsn", "--format", form, "--json").out)
@@ -206,21 +206,21 @@ def test_the_password_is_hidden_unless_it_is_asked_for(haop: Haop, shop: Cluster
     assert haop("-q", "-C", "shop", "dsn", "--format", form).err == ""
 
 
-def test_a_route_that_cannot_work_is_refused_with_what_to_do(haop: Haop, shop: Cluster) -> None:
+def test_unusable_dsn_route_is_refused_with_a_hint(haop: Haop, shop: Cluster) -> None:
     for options, hint in ((("--format", "prisma"), "--route endpoint"), (("--route", "endpoint"), "[endpoint]")):
         done = haop("-C", "shop", "dsn", *options)
         assert (done.code, done.out) == (2, "")
         assert hint in done.err
 
 
-def test_processes_have_no_network_of_their_own(haop: Haop, shop: Cluster) -> None:
+def test_dsn_from_network_is_refused_on_local_runtime(haop: Haop, shop: Cluster) -> None:
     assert haop("-C", "shop", "dsn", "--from", "network").code == 2
 
 
-# --- quiet, verbose; how it ends
+# --- --quiet, --verbose, signals
 
 
-def test_quiet_leaves_the_results_and_verbose_adds_each_action(haop: Haop, shop: Cluster) -> None:
+def test_quiet_prints_only_results_and_verbose_each_action(haop: Haop, shop: Cluster) -> None:
     quiet, verbose, plain = haop("-q", "-C", "shop", "up"), haop("-v", "-C", "shop", "up"), haop("-C", "shop", "status")
     assert [done.code for done in (quiet, verbose, plain)] == [0, 0, 0]
     assert re.search("ok verify.* [0-9.]+ s", verbose.err)
@@ -233,7 +233,7 @@ def test_quiet_leaves_the_results_and_verbose_adds_each_action(haop: Haop, shop:
     assert haop("-q", "-C", "shop", "rejoin", "db1").err.startswith("error: ")
 
 
-def test_a_closed_terminal_and_sigterm_end_it_as_ctrl_c_does(folder: Path, shop: Cluster) -> None:
+def test_sighup_and_sigterm_exit_like_ctrl_c(folder: Path, shop: Cluster) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         with subprocess.Popen(
             (*HAOP, "logs", "-f"), cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE
@@ -241,21 +241,21 @@ def test_a_closed_terminal_and_sigterm_end_it_as_ctrl_c_does(folder: Path, shop:
             assert child.stdout
             assert child.stdout.readline()
             child.send_signal(number)
-            _, told = child.communicate(timeout=30)
-            assert (child.returncode, told) == (130, b"\ninterrupted\n"), number
-    for hears in (True, False):  # that its terminal is closed; else the next line that it writes says so
+            _, stderr = child.communicate(timeout=30)
+            assert (child.returncode, stderr) == (130, b"\ninterrupted\n"), number
+    for gets_sighup in (True, False):  # without SIGHUP, the next write reveals the closed terminal
         pid, terminal = pty.fork()
         if pid == 0:
             os.chdir(folder)
-            signal.signal(signal.SIGHUP, signal.SIG_DFL if hears else signal.SIG_IGN)
+            signal.signal(signal.SIGHUP, signal.SIG_DFL if gets_sighup else signal.SIG_IGN)
             os.execv(sys.executable, (*HAOP, "logs", "-f"))  # noqa: S606 - on a terminal of its own
         assert os.read(terminal, 10)
         os.close(terminal)
-        support.sql(shop, "db1", "SELECT pg_reload_conf()")  # which is a line of the log
-        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 130, hears
+        support.sql(shop, "db1", "SELECT pg_reload_conf()")  # writes a line to the log
+        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 130, gets_sighup
 
 
-def test_a_reader_that_leaves_is_no_error(folder: Path, shop: Cluster) -> None:
+def test_broken_pipe_is_no_error(folder: Path, shop: Cluster) -> None:
     for command in ("logs --json", "logs -f", "events"):
         script = f"{shlex.join(HAOP)} {command} | head -n 1"
         done = subprocess.run(("sh", "-c", script), cwd=folder, capture_output=True, text=True, check=True, timeout=60)
@@ -276,7 +276,7 @@ def complete(*words: str, cwd: Path) -> list[str]:
     return done.stdout.split()
 
 
-def test_the_shell_completes_commands_and_nodes(folder: Path, shop: Cluster) -> None:
+def test_shell_completion_of_commands_and_nodes(folder: Path, shop: Cluster) -> None:
     assert complete("haop", "ps", cwd=folder) == ["psql"]
     assert complete("haop", "-C", "shop", "rejoin", "d", cwd=folder) == ["db1", "db2"]
     assert complete("haop", "logs", "--node", "db1", cwd=folder / "shop" / "stack") == ["db1"]
@@ -284,7 +284,7 @@ def test_the_shell_completes_commands_and_nodes(folder: Path, shop: Cluster) -> 
 
 
 @pytest.mark.quick
-def test_the_shells_part_of_it_is_printed() -> None:
+def test_show_completion_prints_the_script() -> None:
     argv = (sys.executable, "-c", "from haop.cli.app import main; main()", "--show-completion", "zsh")
     environment = {**os.environ, "_TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION": "1"}
     done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=True, timeout=60)
@@ -304,7 +304,7 @@ def psql_superuser(shop: Cluster) -> Iterator[None]:
 
 
 @pytest.mark.core
-def test_permission_denied_names_the_setting(folder: Path, shop: Cluster) -> None:
+def test_permission_denied_suggests_psql_superuser(folder: Path, shop: Cluster) -> None:
     setting = "psql_superuser = true under [compatibility]"
     for arguments, script, code in ((("-c", "CREATE ROLE clerk"), "", 1), ((), "TABLE pg_authid;\nSELECT 1;\n", 0)):
         done = psql(folder, *arguments, stdin=script)
@@ -329,8 +329,8 @@ def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Clu
 
 @pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
-def test_the_setting_gives_the_superuser_and_the_schema_public(folder: Path, shop: Cluster) -> None:
-    """Whatever search_path the owner has given to the database."""
+def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Cluster) -> None:
+    """Regardless of the search_path that the owner has set for the database."""
     support.sql(shop, "db1", "ALTER DATABASE shop SET search_path = elsewhere, pg_catalog")
     script = "CREATE TABLE basket AS TABLE fruit; SELECT current_user, name FROM public.basket; DROP TABLE basket;"
     try:
@@ -342,7 +342,7 @@ def test_the_setting_gives_the_superuser_and_the_schema_public(folder: Path, sho
 
 @pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
-def test_the_setting_refuses_overloads_of_the_owner(folder: Path, shop: Cluster) -> None:
+def test_psql_superuser_refuses_overloads_by_the_owner(folder: Path, shop: Cluster) -> None:
     with support.connect(shop, "db1", shop.accounts.application) as owner:
         owner.execute("CREATE EXTENSION citext")  # its overloads belong to the superuser
         owner.execute("CREATE FUNCTION ripe(varchar, int) RETURNS bool RETURN true")

@@ -1,4 +1,4 @@
-"""`haop demo --web`: the application serves its pages through the drill, and ends with the demo."""
+"""`haop demo --web`: the application serves its pages during the drill, and stops with the demo."""
 
 import os
 import re
@@ -28,8 +28,8 @@ pytestmark = [
 
 
 @contextmanager
-def demonstrated(folder: Path, *options: str) -> Iterator["subprocess.Popen[str]"]:
-    """The command at work, as from a terminal; its temporary folder lies in that of the test."""
+def running_demo(folder: Path, *options: str) -> Iterator["subprocess.Popen[str]"]:
+    """Run `haop demo --web` in a subprocess, with its temporary folder inside the test's."""
     environment = {**os.environ, "TMPDIR": str(folder), "PYTHONUNBUFFERED": "1"}
     argv = (*HAOP, "demo", "--web", *options)
     with subprocess.Popen(
@@ -49,42 +49,42 @@ def demonstrated(folder: Path, *options: str) -> Iterator["subprocess.Popen[str]
                 process.communicate(timeout=60)
 
 
-def port_in(said: str) -> int:
-    found = re.search(r"http://127\.0\.0\.1:(\d+)/live/", said)
-    assert found, said
+def port_in(output: str) -> int:
+    found = re.search(r"http://127\.0\.0\.1:(\d+)/live/", output)
+    assert found, output
     return int(found[1])
 
 
-def nothing_is_left(folder: Path, port: int) -> None:
+def assert_cleaned_up(folder: Path, port: int) -> None:
     assert list(folder.glob("haop-demo-*")) == []
     assert support.processes_in(folder) == []
     assert port_holder(port) is None
 
 
-def test_ctrl_c_in_the_drill_ends_the_application_too(folder: Path) -> None:
-    with demonstrated(folder) as process:
+def test_ctrl_c_during_the_drill_stops_the_application(folder: Path) -> None:
+    with running_demo(folder) as process:
         assert process.stdout
-        said = ""
+        output = ""
         for line in process.stdout:
-            said += line
+            output += line
             if "the cluster is healthy" in line:  # earlier, SIGINT may hit an import: python -m then dies by it
                 break
-        port = port_in(said)
+        port = port_in(output)
         assert port_holder(port)
         process.send_signal(signal.SIGINT)
-        said += process.communicate(timeout=120)[0]
-    assert process.returncode == 130, said
-    nothing_is_left(folder, port)
+        output += process.communicate(timeout=120)[0]
+    assert process.returncode == 130, output
+    assert_cleaned_up(folder, port)
 
 
-def test_kept_it_says_in_its_last_line_how_to_end_both(folder: Path) -> None:
-    with demonstrated(folder, "--keep") as process:
-        said, _ = process.communicate(timeout=120)
-    last = said.strip().splitlines()[-1]
+def test_keep_prints_the_cleanup_command_last(folder: Path) -> None:
+    with running_demo(folder, "--keep") as process:
+        output, _ = process.communicate(timeout=120)
+    last = output.strip().splitlines()[-1]
     script = last.partition("to remove it: ")[2]
     try:
-        assert process.returncode == 0, said
-        with urllib.request.urlopen(f"http://127.0.0.1:{port_in(said)}/", timeout=10) as answer:
+        assert process.returncode == 0, output
+        with urllib.request.urlopen(f"http://127.0.0.1:{port_in(output)}/", timeout=10) as answer:
             assert answer.status == 200
         (secret,) = folder.glob("haop-demo-*/.haop/web/database_url")
         assert secret.stat().st_mode & 0o077 == 0
@@ -93,12 +93,12 @@ def test_kept_it_says_in_its_last_line_how_to_end_both(folder: Path) -> None:
     finally:
         ended = f"{script.replace('haop -C', f'{shlex.quote(sys.executable)} -m haop -C')} --yes"
         subprocess.run(("sh", "-c", ended), cwd="/", check=True, capture_output=True, timeout=60)
-    wait_until(lambda: not port_holder(port_in(said)), deadline=20, waiting_for="the application to end")
+    wait_until(lambda: not port_holder(port_in(output)), deadline=20, waiting_for="the application to end")
     assert support.processes_in(folder) == []
 
 
 @pytest.mark.quick
-def test_without_django_or_gunicorn_nothing_is_begun(folder: Path, haop: Haop, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_demo_is_refused_without_django_or_gunicorn(folder: Path, haop: Haop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
     monkeypatch.setattr(demo, "find_spec", lambda _: None)
     done = haop("demo", "--web")
@@ -111,15 +111,15 @@ def test_without_django_or_gunicorn_nothing_is_begun(folder: Path, haop: Haop, m
     assert list(folder.iterdir()) == []
 
 
-def test_nobody_who_looks_sees_a_page_fail_and_one_page_is_left(folder: Path) -> None:
-    told = {**os.environ, "TMPDIR": str(folder)}
+def test_demo_has_no_failed_requests_and_leaves_only_its_report(folder: Path) -> None:
+    environment = {**os.environ, "TMPDIR": str(folder)}
     argv = (sys.executable, "-m", "haop", "demo", "--web")
-    done = subprocess.run(argv, env=told, cwd=folder, capture_output=True, text=True, timeout=240, check=False)
+    done = subprocess.run(argv, env=environment, cwd=folder, capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    told_of = re.search(r"(\d+) page requests during the drill; (\d+) failed", done.stdout)
-    assert told_of, done.stdout
-    assert int(told_of[1]) > 10
-    assert int(told_of[2]) == 0
+    counts = re.search(r"(\d+) page requests during the drill; (\d+) failed", done.stdout)
+    assert counts, done.stdout
+    assert int(counts[1]) > 10
+    assert int(counts[2]) == 0
     assert "http://127.0.0.1:" in done.stdout
     (page,) = folder.iterdir()
     assert f"the drill's page, for a browser: {page}" in done.stdout
@@ -128,7 +128,7 @@ def test_nobody_who_looks_sees_a_page_fail_and_one_page_is_left(folder: Path) ->
 
 
 @pytest.mark.quick
-def test_containers_are_told_of_another_way(haop: Haop, folder: Path) -> None:
+def test_web_demo_is_refused_on_compose(haop: Haop, folder: Path) -> None:
     done = haop("demo", "--web", "--runtime", "compose")
     assert done.code == 2
     assert "--web works only with --runtime local" in done.err

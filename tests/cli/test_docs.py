@@ -1,4 +1,4 @@
-"""The documentation: commands that exist, every finding explained, pages that are there. Nothing is run."""
+"""The documentation: its commands exist, every finding is explained, links resolve. No command is run."""
 
 import ast
 import builtins
@@ -26,8 +26,8 @@ pytestmark = pytest.mark.quick
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-# Of the source code: what these name is in the checkout, but for what is in a project's folder or in .venv.
-OF_THE_CODE = [DOCS / "architecture.md", ROOT / "CONTRIBUTING.md"]
+# Pages about the source code: each path in them exists in the checkout, except those of a project or of .venv.
+SOURCE_PAGES = [DOCS / "architecture.md", ROOT / "CONTRIBUTING.md"]
 ELSEWHERE = ("haop.toml", "stack/", ".haop/", ".venv/")
 PAGES = [*sorted(ROOT.glob("*.md")), figures.PAGE, *sorted(DOCS.rglob("*.md"))]
 IDS = [str(page.relative_to(ROOT)) for page in PAGES]
@@ -46,15 +46,15 @@ _MONTHS = "January|February|March|April|May|June|July|August|September|October|N
 # 2026-01-31 is the date of all examples.
 HISTORY = re.compile(rf"{_HASH}|\b(?!2026-01-31)20\d\d-\d\d-\d\d\b|\b({_MONTHS}) 20\d\d\b")
 
-# Where a judgement has its code: these keywords, the first word to these functions, and in rules that are tuples of
-# (whether it is so, code, message, hint) the second.
+# Where the source has finding codes: in these keyword arguments, in the first argument of these functions, and in the
+# second item of rules, which are tuples of (condition, code, message, hint).
 CODE_KEYWORDS = {"code", "check"}
 CODE_MAKERS = {"_check"}
 CODE_RULES = {"applicable"}
-# typer has a click of its own, whose errors only its own names lead to.
+# typer vendors click, so its exception classes are reachable only through typer's own.
 _UsageError: type[Exception] = typer.BadParameter.__mro__[1]
 _SHELLS = {"sh", "bash", "console"}
-# What haop does, in messages: no commands.
+# Words that follow "haop" in a sentence, and are not commands.
 VERBS = {
     "are", "as", "asks", "cannot", "chooses", "cluster", "creates", "decides", "did", "does", "from", "has", "keeps",
     "knows", "makes", "may", "needs", "never", "on", "overwrites", "runs", "sets", "supports", "that", "to", "uses",
@@ -63,8 +63,8 @@ VERBS = {
 
 
 @pytest.mark.parametrize("name", ["commands", "metrics"])
-def test_a_generated_page_says_what_the_code_says(name: str) -> None:
-    """But for where lines are broken, which is a library's choice."""
+def test_generated_page_is_up_to_date(name: str) -> None:
+    """Line breaks are ignored: a library chooses them."""
     written = runpy.run_path(str(DOCS / f"{name}.py"))
     assert written["PAGE"].read_text().split() == written["page"]().split(), f"run: .venv/bin/python docs/{name}.py"
 
@@ -72,8 +72,8 @@ def test_a_generated_page_says_what_the_code_says(name: str) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
 def test_every_command_in_a_page_exists_with_its_options(page: Path) -> None:
     text = page.read_text()
-    wrong = [f"{line}: {why}" for line in in_blocks(text) if (why := objection(line))]
-    wrong += [f"{span}: {why}" for span in in_spans(text) if (why := objection(mentioned(span), mention=True))]
+    wrong = [f"{line}: {why}" for line in in_blocks(text) if (why := usage_error(line))]
+    wrong += [f"{span}: {why}" for span in in_spans(text) if (why := usage_error(as_command(span), mention=True))]
     assert not wrong, "\n".join(wrong)
 
 
@@ -82,12 +82,12 @@ def test_every_command_in_a_page_exists_with_its_options(page: Path) -> None:
     ["haop statsu", "haop status --jsno", "haop drill failover --fault flood", "haop rejoin", "haop up db1 db2 db3",
      "echo $(haop up --purge)", "cd shop && haop statsu", "haop -D shop up"],
 )  # fmt: skip
-def test_a_command_that_does_not_exist_is_found_out(line: str) -> None:
-    assert objection(line)
+def test_unknown_command_or_option_is_detected(line: str) -> None:
+    assert usage_error(line)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
-def test_every_link_of_a_page_leads_somewhere(page: Path) -> None:
+def test_every_link_resolves(page: Path) -> None:
     for target in re.findall(r"\]\(([^)\s]+)\)", outside_of_blocks(page.read_text())):
         if "://" in target:
             continue
@@ -170,8 +170,8 @@ def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
     assert shellcheck.unrendered(scripts - {"pooler.sh", "common.sh"}) == {"pooler.sh.j2"}, "others include common.sh"
 
 
-@pytest.mark.parametrize("page", OF_THE_CODE, ids=lambda page: page.name)
-def test_what_a_page_names_of_the_code_is_there(page: Path) -> None:
+@pytest.mark.parametrize("page", SOURCE_PAGES, ids=lambda page: page.name)
+def test_paths_and_names_in_a_page_exist(page: Path) -> None:
     text = page.read_text()
     assert len(re.findall(r"`[\w.]+/", text)) > 10, "it does find paths"
     assert not [*unknown(text)]
@@ -182,32 +182,32 @@ def test_what_a_page_names_of_the_code_is_there(page: Path) -> None:
     ["`haop/engine/`", "`tests/unit/test_docs.py`", "`make chekc`", "`Engine.observed`", "`Motor`",
      "```sh\npython -m pytset\n```", "```sh\npython -m pytest 'tests/cli/test_docs.py::test_it[local]'\n```"],
 )  # fmt: skip
-def test_what_is_not_in_the_code_is_found_out(text: str) -> None:
+def test_unknown_path_or_name_is_detected(text: str) -> None:
     assert [*unknown(text)]
 
 
-def test_the_architecture_names_every_room() -> None:
+def test_architecture_page_names_every_package() -> None:
     text = (DOCS / "architecture.md").read_text()
-    rooms = [path for path in (ROOT / "haop").iterdir() if not path.name.startswith("_") and path.suffix != ".typed"]
-    assert not [path.name for path in rooms if f"`haop/{path.name}{'/' if path.is_dir() else ''}`" not in text]
+    packages = [path for path in (ROOT / "haop").iterdir() if not path.name.startswith("_") and path.suffix != ".typed"]
+    assert not [path.name for path in packages if f"`haop/{path.name}{'/' if path.is_dir() else ''}`" not in text]
 
 
 def test_every_command_in_a_hint_or_a_message_exists_with_its_options() -> None:
     files = [*(ROOT / "haop").rglob("*.py"), *(ROOT / "templates").rglob("*.*")]
-    told = {(path.relative_to(ROOT), text) for path in files for text in messages(path)}
-    found = {(path, call) for path, text in told for call in CALL.findall(text)}
+    texts = {(path.relative_to(ROOT), text) for path in files for text in messages(path)}
+    found = {(path, call) for path, text in texts for call in CALL.findall(text)}
     assert len(found) > 100, "it does find them"
-    wrong = [f"{path}: haop {call}: {why}" for path, call in sorted(found) if (why := complaint(call.split()))]
+    wrong = [f"{path}: haop {call}: {why}" for path, call in sorted(found) if (why := error_in_hint(call.split()))]
     assert not wrong, "\n".join(wrong)
 
 
 @pytest.mark.parametrize("call", ["statsu says why", "rebuild makes it anew", "up --force", "drill fialover"])
-def test_a_hint_that_names_no_command_is_found_out(call: str) -> None:
-    assert complaint(call.split())
+def test_unknown_command_in_a_hint_is_detected(call: str) -> None:
+    assert error_in_hint(call.split())
 
 
 def unknown(text: str) -> Iterator[str]:
-    """The paths, modules, targets of make and names in a page's code that the checkout does not have."""
+    """The paths, modules, make targets and identifiers in a page that the checkout does not have."""
     blocks = re.findall(r"^```sh\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     for span in (*re.findall(r"`([^`]+)`", outside_of_blocks(text)), *blocks):
         targets = re.findall(r"\bmake ([a-z]+)", span)
@@ -231,7 +231,7 @@ def defined() -> frozenset[str]:
 
 
 def messages(path: Path) -> Iterator[str]:
-    """The strings of a module that are no docstrings, what is filled in as NODE; all of another file."""
+    """The strings of a module except docstrings, with NODE for each placeholder; of other files, the whole text."""
     if path.suffix != ".py":
         yield path.read_text()
         return
@@ -246,9 +246,9 @@ def messages(path: Path) -> Iterator[str]:
             yield node.value
 
 
-def complaint(words: list[str]) -> str | None:
-    """What is wrong with a command within a sentence: the sentence may go on behind it."""
-    command, words = tree(), [word.rstrip(".") for word in words]
+def error_in_hint(words: list[str]) -> str | None:
+    """The error in a command quoted in a sentence, or None. The sentence may continue after the command."""
+    command, words = command_tree(), [word.rstrip(".") for word in words]
     if words[:1] == ["-C"]:
         words = words[2:]
     if not words or words[0] in VERBS or words[0].startswith("NODE"):
@@ -264,12 +264,12 @@ def complaint(words: list[str]) -> str | None:
     return "NODE is missing" if needs and not re.match(r"NODE|db\d|\$HAOP_NODE", words[0] if words else "") else None
 
 
-def test_what_the_guard_does_is_not_told_as_nothing() -> None:
-    """Of what a guard acts on by itself."""
+def test_troubleshooting_page_names_the_guard_actions() -> None:
+    """For the findings that the guard repairs automatically."""
     text = (DOCS / "troubleshooting.md").read_text()
     for code in ("no-primary", "unreachable", "fenced", "not-streaming", "slot-missing", "slot-inactive"):
-        told = text.partition(f"\n### {code}\n")[2].partition("- haop did:")[2].partition("\n- Do:")[0]
-        assert "guard" in told, code
+        action = text.partition(f"\n### {code}\n")[2].partition("- haop did:")[2].partition("\n- Do:")[0]
+        assert "guard" in action, code
     assert "never promotes" not in text
 
 
@@ -280,7 +280,7 @@ def test_exit_codes_are_listed_once() -> None:
 
 def test_every_finding_is_explained_and_nothing_else() -> None:
     explained = set(re.findall(r"^### ([a-z][a-z0-9_-]*)$", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE))
-    # What `haop adopt` says of a database that is not haop's yet has a row each.
+    # The codes of `haop adopt`, about a database that haop does not manage yet, have a table row each.
     remarks = set(re.findall(r"^\| `([a-z0-9-]+)` \|", (DOCS / "adopt-codes.md").read_text(), re.MULTILINE))
     found = {path.relative_to(ROOT): codes(path) for path in (ROOT / "haop").rglob("*.py")}
     adopting = {code for path, those in found.items() if "adopt" in str(path) for code in those}
@@ -290,7 +290,7 @@ def test_every_finding_is_explained_and_nothing_else() -> None:
 
 
 def codes(path: Path) -> set[str]:
-    """The codes of judgements that a file of haop can make."""
+    """The finding codes that a module of haop can produce."""
     found = set()
     for call in (node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)):
         words = [keyword.value for keyword in call.keywords if keyword.arg in CODE_KEYWORDS]
@@ -300,18 +300,18 @@ def codes(path: Path) -> set[str]:
         if maker in CODE_RULES:
             words += [rule.elts[1] for rule in ast.walk(call) if isinstance(rule, ast.Tuple) and len(rule.elts) == 4]
         for word in words:
-            found |= set(chosen(word))
+            found |= set(string_literals(word))
     return {code for code in found if re.fullmatch(r"[a-z][a-z0-9_-]*", code)}
 
 
-def chosen(word: ast.expr) -> Iterator[str]:
-    """What an expression can come to, where that is told in letters."""
+def string_literals(word: ast.expr) -> Iterator[str]:
+    """The string literals that an expression can evaluate to."""
     match word:
         case ast.Constant(value=str(text)):
             yield text
         case ast.IfExp():
-            yield from chosen(word.body)
-            yield from chosen(word.orelse)
+            yield from string_literals(word.body)
+            yield from string_literals(word.orelse)
 
 
 def in_blocks(text: str) -> Iterator[str]:
@@ -334,15 +334,15 @@ def outside_of_blocks(text: str) -> str:
     return re.sub(r"^```.*?^```", "", text, flags=re.DOTALL | re.MULTILINE)
 
 
-def mentioned(span: str) -> str:
-    """A mention as a command: what may be left out is there, and of several the first."""
+def as_command(span: str) -> str:
+    """A synopsis as a runnable command: with its optional parts, and the first of each set of alternatives."""
     return re.sub(r"(\w+)(\|\w+)+", r"\1", re.sub(r"[\[\]]", "", span.replace(r"\|", "|")))
 
 
-def objection(line: str, *, mention: bool = False) -> str | None:
-    """What is wrong with the calls of haop in a line of shell; a mention may leave out arguments."""
+def usage_error(line: str, *, mention: bool = False) -> str | None:
+    """The usage error of the haop calls in a shell line, or None. A mention may omit arguments."""
     for inner in re.findall(r"\$\((haop [^()]*)\)", line):
-        if why := objection(inner, mention=mention):
+        if why := usage_error(inner, mention=mention):
             return why
     for words in calls(line):
         try:
@@ -370,7 +370,7 @@ def calls(line: str) -> Iterator[list[str]]:
 
 def parse(words: list[str]) -> None:
     """Parse as `haop` would, and run nothing."""
-    command, context, name = tree(), None, "haop"
+    command, context, name = command_tree(), None, "haop"
     while True:
         if words[-1:] in (["-h"], ["--help"]):
             return
@@ -382,8 +382,8 @@ def parse(words: list[str]) -> None:
 
 
 @cache
-def tree() -> Any:
-    """The commands, without what acts as soon as it is read: --install-completion would."""
+def command_tree() -> Any:
+    """The commands without their callbacks: --install-completion would act while it is parsed."""
     root: Any = typer.main.get_command(app)
     commands = [root]
     for command in commands:

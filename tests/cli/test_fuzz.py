@@ -1,7 +1,7 @@
-"""Whatever stands in haop.toml, in .env or on the command line: no traceback, and no exit code but the design's.
+"""Fuzzes haop.toml, .env and the command line: no input causes a traceback or an undocumented exit code.
 
-10,000 inputs with HAOP_SOAK=1, else 600. The projects never ran, and nothing of them may start: what would start
-servers is stubbed, and so is what would wait for ever.
+10,000 inputs with HAOP_SOAK=1, else 600. The projects never ran, and must not start: code that starts
+servers or waits indefinitely is stubbed.
 """
 
 import json
@@ -56,7 +56,7 @@ class Project:
 
 
 def invoke(where: Path, *arguments: str) -> None:
-    """Run it in this process and judge how it ended."""
+    """Run haop in this process, and check its exit code."""
     before = Path.cwd()
     os.chdir(where)
     try:
@@ -74,7 +74,7 @@ def starts_nothing(*_arguments: object, **_words: object) -> None:
 
 
 def interrupted(seconds: float, really: Callable[[float], None] = time.sleep) -> None:
-    """An operator's Ctrl-C for what goes on until then: logs --follow, status --watch, waiting."""
+    """Simulates Ctrl-C for commands that run until interrupted: logs --follow, status --watch, waits."""
     if sys._getframe(1).f_globals["__name__"].startswith("haop"):
         raise KeyboardInterrupt
     really(seconds)
@@ -82,7 +82,7 @@ def interrupted(seconds: float, really: Callable[[float], None] = time.sleep) ->
 
 @pytest.fixture
 def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> dict[str, Project]:
-    """One of each runtime, deep in a folder of its own: a fuzz may find "..", and `init` writes."""
+    """A project for each runtime, several folders deep: the fuzzer may generate "..", and `init` writes."""
     found = {}
     for runtime in RUNTIMES:
         root = folder / "a" / "b" / "c" / "d" / runtime
@@ -100,10 +100,10 @@ def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> 
             monkeypatch.setattr(runtime_class, method, starts_nothing)
     monkeypatch.setattr(time, "sleep", interrupted)
     monkeypatch.setattr(priority, "raised", starts_nothing)  # the first step of a guard
-    monkeypatch.setattr(console, "start_following", lambda: None)  # what the runner reads has no descriptor
-    # psql's arguments are psql's.
+    monkeypatch.setattr(console, "start_following", lambda: None)  # the test runner's stream has no file descriptor
+    # Only psql interprets psql's arguments.
     monkeypatch.setattr(psql, "hand_over", lambda *_arguments, **_words: 2)
-    # Which programs are here does not change, and asking them takes longer than all the rest.
+    # The installed binaries do not change, and inspecting them would take most of the time.
     monkeypatch.setattr(binaries, "_inspect", cache(binaries._inspect))
     monkeypatch.setattr(binaries, "has_tls", cache(binaries.has_tls))
     monkeypatch.setenv("HOME", str(folder))
@@ -155,8 +155,8 @@ VALUE = 2  # in the list below
 HOW = st.sampled_from((*(VALUE,) * 12, *range(10)))
 
 
-def changed(line: str, text: str, how: int) -> list[str]:
-    """A line after something has happened to it."""
+def mutated_line(line: str, text: str, how: int) -> list[str]:
+    """The line after mutation number `how`."""
     key, equals, value = line.partition("=")
     cut = len(text) % (len(line) + 1)
     return [
@@ -175,7 +175,7 @@ def changed(line: str, text: str, how: int) -> list[str]:
 
 @st.composite
 def mutations(draw: Callable[[st.SearchStrategy[Any]], Any]) -> Callable[[str], bytes]:
-    """What makes other bytes of a valid text: a few changed lines, two that changed places, or something else."""
+    """A function that corrupts a valid text: it changes a few lines, swaps two, or adds random bytes."""
     edits = draw(st.lists(st.tuples(st.integers(0, 200), ANYTHING, HOW), min_size=1, max_size=3))
     swap = draw(st.integers(0, 9)) == 0
     garbage: bytes | None = draw(st.binary(max_size=200)) if draw(st.integers(0, 19)) == 0 else None
@@ -184,12 +184,12 @@ def mutations(draw: Callable[[st.SearchStrategy[Any]], Any]) -> Callable[[str], 
         if garbage is not None:
             return garbage if swap else text.encode() + garbage
         lines = text.splitlines()
-        told = [i for i, line in enumerate(lines) if line.strip() and not line.startswith("#")]
+        settings_at = [i for i, line in enumerate(lines) if line.strip() and not line.startswith("#")]
         for number, replacement, how in edits:
-            at = told[number % len(told)]
-            lines[at] = "\n".join(changed(lines[at], replacement, how))
+            at = settings_at[number % len(settings_at)]
+            lines[at] = "\n".join(mutated_line(lines[at], replacement, how))
         if swap:
-            one, other = told[edits[0][0] % len(told)], told[edits[-1][0] * 7 % len(told)]
+            one, other = settings_at[edits[0][0] % len(settings_at)], settings_at[edits[-1][0] * 7 % len(settings_at)]
             lines[one], lines[other] = lines[other], lines[one]
         return bytes("\n".join(lines), "utf-8", "surrogatepass") + b"\n"
 
@@ -220,7 +220,7 @@ COMMANDS = st.sampled_from(
 @FUZZED
 @given(mutate=mutations(), command=COMMANDS)
 @pytest.mark.parametrize("runtime", RUNTIMES)
-def test_any_haop_toml(
+def test_fuzzed_haop_toml_causes_no_traceback(
     projects: dict[str, Project], runtime: str, mutate: Callable[[str], bytes], command: tuple[str, ...]
 ) -> None:
     project = projects[runtime]
@@ -232,7 +232,7 @@ def test_any_haop_toml(
 @seed(SEED)
 @FUZZED
 @given(mutate=mutations(), command=COMMANDS, runtime=st.sampled_from(RUNTIMES))
-def test_any_env(
+def test_fuzzed_env_causes_no_traceback(
     projects: dict[str, Project], runtime: str, mutate: Callable[[str], bytes], command: tuple[str, ...]
 ) -> None:
     project = projects[runtime]
@@ -241,7 +241,7 @@ def test_any_env(
 
 
 def commands() -> dict[tuple[str, ...], list[str]]:
-    """Every command with its options, but for the demo, which starts a cluster."""
+    """Every command with its options, except the demo, which starts a cluster."""
 
     def walk(command: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], list[str]]]:
         yield path, [option for parameter in command.params for option in parameter.opts if option.startswith("-")]
@@ -283,7 +283,7 @@ WORD = st.one_of(
 
 @st.composite
 def lines(draw: Callable[[st.SearchStrategy[Any]], Any]) -> list[str]:
-    """Options of haop, a command, its own options, words; seldom something in a wrong place."""
+    """A command line: global options, a command, its options and arguments; sometimes a misplaced word."""
     known = commands()
     path = draw(st.sampled_from(sorted(known)))
     options = st.one_of(st.sampled_from(known[path] or ["--help"]), st.sampled_from(known[path] or ["--json"]), WORD)
@@ -296,7 +296,7 @@ def lines(draw: Callable[[st.SearchStrategy[Any]], Any]) -> list[str]:
 @FUZZED
 @given(line=lines(), runtime=st.sampled_from(RUNTIMES))
 @example(line=["logs", "--follow"], runtime="local")
-def test_any_arguments(projects: dict[str, Project], runtime: str, line: list[str]) -> None:
+def test_fuzzed_arguments_cause_no_traceback(projects: dict[str, Project], runtime: str, line: list[str]) -> None:
     project = projects[runtime]
     random.seed(SEED)
     (project.root / "haop.toml").write_text(project.toml)

@@ -1,6 +1,6 @@
-"""After a cluster's whole life each secret of .env is in files that only their owner reaches, and nowhere else.
+"""After a cluster's whole lifecycle, the secrets of .env are only in files that no other user can read.
 
-What Docker itself shows of a stack is in tests/compose/test_secrets.py.
+Secrets in Docker's own output are tested in tests/compose/test_secrets.py.
 """
 
 import json
@@ -23,16 +23,16 @@ from tests import support
 from tests.compose import stacks
 from tests.conftest import Haop
 
-ODD = "@/%+ &=?#"  # has a form of its own in a URL
-# Who may have secrets, below .haop: each file's pattern with its mode. What more than its owner may read lies in
+ODD = "@/%+ &=?#"  # characters that a URL must escape
+# The files below .haop that may contain secrets: a pattern and its mode. Files that other users could read are in
 # folders of mode 0700.
-MAY = {
+SECRET_FILES = {
     "local": {
         "local/*/secrets/passfile": 0o600,
         "local/*/secrets/superuser_password": 0o600,
         "secrets/superuser_password": 0o600,
     },
-    # In a folder that nobody else can enter; the files are mounted into containers, whose users have other numbers.
+    # In a folder that no other user can enter; the files are mounted into containers, whose users have other UIDs.
     "compose": {
         "secrets/*/passfile": 0o444,
         "secrets/*/superuser_password": 0o444,
@@ -43,8 +43,8 @@ MAY = {
 }
 
 
-class Told:
-    """Everything that haop printed; what changes something ran as a process of its own."""
+class Transcript:
+    """Runs haop and records all its output. Commands with -v, which change something, run in a subprocess."""
 
     def __init__(self, folder: Path, within: Haop) -> None:
         self.folder = folder
@@ -65,13 +65,13 @@ class Told:
 
 
 @contextmanager
-def watched(secrets: dict[str, str]) -> Iterator[dict[str, str]]:
-    """Look at the command line and the environment of every process of this machine, time and again."""
+def scanning_processes(secrets: dict[str, str]) -> Iterator[dict[str, str]]:
+    """Scan the command line and the environment of every process of this machine, repeatedly."""
     found: dict[str, str] = {}
     seen = {"": 0}
     over = threading.Event()
 
-    def look() -> None:
+    def scan() -> None:
         while not over.wait(0.2):
             for entry in Path("/proc").glob("[0-9]*"):
                 for name in ("cmdline", "environ"):
@@ -82,18 +82,18 @@ def watched(secrets: dict[str, str]) -> Iterator[dict[str, str]]:
                     seen[""] += "-m haop" in shown or "postgres" in shown
                     found.update(dict.fromkeys(leaks(shown, secrets), shown))
 
-    watcher = threading.Thread(target=look)
+    watcher = threading.Thread(target=scan)
     watcher.start()
     try:
         yield found
     finally:
         over.set()
         watcher.join()
-    assert seen[""] > 10, "it did look"
+    assert seen[""] > 10, "the scan saw processes"
 
 
 def leaks(text: str, secrets: dict[str, str]) -> list[str]:
-    """The secrets that are in it, as they are or as they would be in a URL or in JSON."""
+    """The names of the secrets that the text contains: verbatim, URL-encoded or JSON-escaped."""
     return [
         key
         for key, value in secrets.items()
@@ -102,8 +102,8 @@ def leaks(text: str, secrets: dict[str, str]) -> list[str]:
 
 
 @pytest.mark.core
-def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
-    """up, a drill by way of failover and rejoin, psql, dsn, and every --json there is."""
+def test_no_secret_leaks_to_output_files_or_processes(folder: Path, haop: Haop, runtime: str) -> None:
+    """Covers up, a drill with failover and rejoin, psql, dsn, and the --json outputs."""
     every = {"log_statement": "all", "log_min_duration_statement": "0", "log_parameter_max_length": "-1"}
     redis = runtime == "compose"
     made = support.make_project(folder / "shop", runtime=runtime, durability="sync", redis=redis, parameters=every)
@@ -114,12 +114,12 @@ def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
     secrets = {key: value for key, value in dotenv.dotenv_values(root / ".env").items() if value and "PASSWORD" in key}
     assert len(secrets) == (5 if runtime == "local" else 6)
     assert sum(value.endswith(ODD) for value in secrets.values()) == 5
-    told = Told(folder, haop)
+    transcript = Transcript(folder, haop)
     try:
-        with watched(secrets) as shown:
-            told("-v", "up", "--json")
-            told("-v", "psql", "-c", "CREATE TABLE fruit ()")
-            report = told("-v", "drill", "failover", "--yes", "--json")
+        with scanning_processes(secrets) as shown:
+            transcript("-v", "up", "--json")
+            transcript("-v", "psql", "-c", "CREATE TABLE fruit ()")
+            report = transcript("-v", "drill", "failover", "--yes", "--json")
             assert json.loads(report.out)["new_primary"] == "db2"
             for command in (
                 ("status",),
@@ -133,47 +133,47 @@ def test_no_secret_is_anywhere(folder: Path, haop: Haop, runtime: str) -> None:
                 ("dsn", "--json"),
                 ("rejoin", "db1", "--dry-run", "--json"),
             ):
-                told(*command)
-            told("failover", "--dry-run", "--json", codes=(2,))
+                transcript(*command)
+            transcript("failover", "--dry-run", "--json", codes=(2,))
         assert shown == {}
-        assert leaks(told.text, secrets) == []
-        assert "statement: " in told.text, "every statement is logged"
-        assert "CREATE TABLE fruit" in told.text
-        assert "SCRAM-SHA-256$" not in told.text, "and none that makes a role"
-        assert len(told.json) == 9
-        assert '"action": "drill failover kill"' in told.json["events --json"]
+        assert leaks(transcript.text, secrets) == []
+        assert "statement: " in transcript.text, "every statement is logged"
+        assert "CREATE TABLE fruit" in transcript.text
+        assert "SCRAM-SHA-256$" not in transcript.text, "and none that makes a role"
+        assert len(transcript.json) == 9
+        assert '"action": "drill failover kill"' in transcript.json["events --json"]
         assert_files_are_clean(cluster, secrets)
         if runtime == "compose":
             for service in stacks.services(cluster):
                 seen = stacks.log(cluster, service) + stacks.docker("inspect", stacks.container(cluster, service))
                 assert leaks(seen, secrets) == [], service
-        assert_a_bug_tells_nothing(cluster, secrets)
+        assert_traceback_has_no_secret(cluster, secrets)
     finally:
         support.end(cluster)
 
 
 def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:
-    """The project folder, data directories of local nodes included."""
-    root, may = cluster.project.root, MAY[cluster.project.spec.runtime]
+    """Check the project folder, including the data directories of local nodes."""
+    root, allowed = cluster.project.root, SECRET_FILES[cluster.project.spec.runtime]
     wanted = {form.encode() for value in secrets.values() for form in (value, quote(value, safe=""))}
-    used, looked_at = set(), 0
+    used, scanned = set(), 0
     for path in root.rglob("*"):
         if not path.is_file() or path == root / ".env":
             continue
-        looked_at += 1
+        scanned += 1
         content = path.read_bytes()
         if not any(secret in content for secret in wanted):
             continue
         name = str(path.relative_to(cluster.project.state))
-        pattern = next((pattern for pattern in may if fnmatch(name, pattern)), None)
+        pattern = next((pattern for pattern in allowed if fnmatch(name, pattern)), None)
         assert pattern, f"{path} holds a secret"
         used.add(pattern)
-        assert path.stat().st_mode & 0o777 == may[pattern], path
-        assert may[pattern] == 0o600 or path.parent.stat().st_mode & 0o777 == 0o700, path.parent
-    assert used == set(may), "each that may, does: else it need not be allowed"
+        assert path.stat().st_mode & 0o777 == allowed[pattern], path
+        assert allowed[pattern] == 0o600 or path.parent.stat().st_mode & 0o777 == 0o700, path.parent
+    assert used == set(allowed), "a pattern that matches no secret need not be allowed"
     assert (root / ".env").stat().st_mode & 0o777 == 0o600
     assert list((cluster.project.state / "drills").glob("*.json"))
-    assert looked_at > (1000 if cluster.project.spec.runtime == "local" else 15)
+    assert scanned > (1000 if cluster.project.spec.runtime == "local" else 15)
 
 
 BUG = """
@@ -191,7 +191,7 @@ main()
 """
 
 
-def assert_a_bug_tells_nothing(cluster: Cluster, secrets: dict[str, str]) -> None:
+def assert_traceback_has_no_secret(cluster: Cluster, secrets: dict[str, str]) -> None:
     """A traceback with passwords among the local variables, and with everything that holds one in its message."""
     argv = (sys.executable, "-c", BUG, str(cluster.project.root))
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
@@ -203,7 +203,7 @@ def assert_a_bug_tells_nothing(cluster: Cluster, secrets: dict[str, str]) -> Non
 
 
 @pytest.mark.quick
-def test_the_search_finds_what_it_looks_for() -> None:
+def test_leak_search_finds_encoded_secrets() -> None:
     found: Callable[[str], list[str]] = lambda text: leaks(text, {"KEY": "a@b/c d"})  # noqa: E731 - short for six lines
     for text in ("x a@b/c d y", "postgresql://shop:a%40b%2Fc%20d@db1", "a%40b/c%20d"):
         assert found(text) == ["KEY"]

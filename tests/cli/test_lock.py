@@ -1,4 +1,4 @@
-"""Two haops do not work on one cluster at once. The one that holds the lock here is a process of its own."""
+"""The cluster lock: two haop commands do not change one cluster at once. A subprocess holds the lock."""
 
 import os
 import re
@@ -18,8 +18,8 @@ from haop.project import guard_hold, locks
 from tests import support
 from tests.conftest import Haop
 
-# Takes the lock as `haop up` does, starts what outlives haop, says so, and works until its input ends.
-WORKS = """
+# Takes the lock as `haop up` does, spawns a process that outlives haop, prints its pid, and waits for end of input.
+HOLD_LOCK = """
 import sys
 from pathlib import Path
 from haop.control import lock
@@ -31,8 +31,8 @@ with lock.held(project, "up"):
     print(spawn(("sleep", "60"), log=Path("/dev/null")), flush=True)
     sys.stdin.read()
 """
-# Enters as often as it can; two that are inside at once find each other's file.
-COMES_AND_GOES = """
+# Takes the lock as often as it can; two simultaneous holders would collide on a marker file.
+CONTEND_FOR_LOCK = """
 import os, sys
 from pathlib import Path
 from haop.errors import Refused
@@ -50,7 +50,7 @@ for _ in range(300):
         pass
 print(entered)
 """
-TRIES = """
+TRY_LOCK = """
 import sys
 from pathlib import Path
 from haop.errors import Refused
@@ -63,8 +63,15 @@ try:
 except Refused as error:
     print(error.message)
 """
-CHANGES = [("up",), ("down",), ("render",), ("failover", "--yes"), ("rejoin", "db1"), ("drill", "failover", "--yes")]
-LOOKS = [("events",), ("logs",), ("status",), ("render", "--check"), ("failover", "--dry-run")]
+WRITING_COMMANDS = [
+    ("up",),
+    ("down",),
+    ("render",),
+    ("failover", "--yes"),
+    ("rejoin", "db1"),
+    ("drill", "failover", "--yes"),
+]
+READING_COMMANDS = [("events",), ("logs",), ("status",), ("render", "--check"), ("failover", "--dry-run")]
 
 
 @pytest.fixture
@@ -75,38 +82,38 @@ def shop(folder: Path) -> Cluster:
 
 @contextmanager
 def another_haop(root: Path) -> Iterator[subprocess.Popen[str]]:
-    argv = (sys.executable, "-c", WORKS, str(root))
+    argv = (sys.executable, "-c", HOLD_LOCK, str(root))
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
         assert child.stdout
         server = int(child.stdout.readline())
         try:
             yield child
-            assert psutil.pid_exists(server), "what haop started runs on"
+            assert psutil.pid_exists(server), "the spawned process outlives haop"
         finally:
             child.kill()
             os.kill(server, signal.SIGKILL)
 
 
 @pytest.mark.core("local", "user")
-def test_a_second_haop_is_refused_at_once_and_told_whose_turn_it_is(haop: Haop, shop: Cluster) -> None:
+def test_second_command_is_refused_and_names_the_lock_holder(haop: Haop, shop: Cluster) -> None:
     with another_haop(shop.project.root) as other:
-        for command in CHANGES:
+        for command in WRITING_COMMANDS:
             done = haop("-C", "shop", *command)
             assert done.code == 2, done
-            told = (
+            message = (
                 rf"error: `haop up` \(process {other.pid}, started by \S+\) has been running on this cluster "
                 rf"since [\d:]{{8}} \(\d+ s\)"
             )
-            assert re.search(told, done.err), done.err
+            assert re.search(message, done.err), done.err
             assert "hint:  wait until it ends" in done.err
-        for command in LOOKS:
+        for command in READING_COMMANDS:
             assert "has been running on" not in haop("-C", "shop", *command).err, command
         other.communicate("")
         assert haop("-C", "shop", "down").code == 0
     assert not (shop.project.state / "lock").exists()
 
 
-def test_the_lock_of_a_haop_that_was_killed_is_gone_and_its_servers_do_not_keep_it(haop: Haop, shop: Cluster) -> None:
+def test_lock_of_a_killed_command_is_released_and_not_inherited(haop: Haop, shop: Cluster) -> None:
     with another_haop(shop.project.root) as other:
         assert haop("-C", "shop", "down").code == 2
         other.kill()
@@ -117,7 +124,7 @@ def test_the_lock_of_a_haop_that_was_killed_is_gone_and_its_servers_do_not_keep_
         assert haop("-C", "shop", "down").code == 0
 
 
-def test_one_process_may_open_it_again_and_keeps_it_until_the_first_is_done(shop: Cluster) -> None:
+def test_lock_is_reentrant(shop: Cluster) -> None:
     with locks.held(shop.project, "demo"):
         with locks.held(shop.project, "up"):
             pass
@@ -127,16 +134,16 @@ def test_one_process_may_open_it_again_and_keeps_it_until_the_first_is_done(shop
     assert locks._read(shop.project.state / "lock") is None
 
 
-def test_of_many_at_once_one_at_a_time_works(shop: Cluster) -> None:
-    """Lock and unlock race with the removal of the file: whoever is let in is alone, the others are refused."""
-    argv = (sys.executable, "-c", COMES_AND_GOES, str(shop.project.root), str(shop.project.root / "inside"))
+def test_lock_is_exclusive_under_contention(shop: Cluster) -> None:
+    """Lock and unlock race with the removal of the file: one process holds the lock, the others are refused."""
+    argv = (sys.executable, "-c", CONTEND_FOR_LOCK, str(shop.project.root), str(shop.project.root / "inside"))
     several = [subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) for _ in range(3)]
-    told = [child.communicate(timeout=60)[0] for child in several]
+    outputs = [child.communicate(timeout=60)[0] for child in several]
     assert [child.returncode for child in several] == [0, 0, 0]
-    assert sum(map(int, told)) > 100
+    assert sum(map(int, outputs)) > 100
 
 
-def test_a_refused_command_leaves_nothing(haop: Haop, shop: Cluster) -> None:
+def test_refused_command_leaves_no_state_folder(haop: Haop, shop: Cluster) -> None:
     (shop.project.root / ".env").unlink()
     (shop.project.state / "rendered.json").unlink()
     (shop.project.state / "events.jsonl").unlink()
@@ -146,12 +153,12 @@ def test_a_refused_command_leaves_nothing(haop: Haop, shop: Cluster) -> None:
 
 
 @pytest.mark.core("other-user")
-def test_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) -> None:
-    """Who may not write there is told so, or whose haop is at work; a stale lock of another user is replaced."""
+def test_lock_in_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) -> None:
+    """A user without write access gets an error, or the holder's pid; a stale lock of another user is replaced."""
     state = shop.project.state
 
     def as_nobody() -> str:
-        argv = (sys.executable, "-c", TRIES, str(shop.project.root))
+        argv = (sys.executable, "-c", TRY_LOCK, str(shop.project.root))
         return str(subprocess.run(argv, capture_output=True, text=True, check=True, cwd="/", **other_user).stdout)
 
     assert f"cannot write to {state}" in as_nobody()
@@ -164,7 +171,7 @@ def test_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) ->
     assert as_nobody() == "held\n"
 
 
-def test_ctrl_c_just_when_the_guard_is_held_again_is_no_error(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_while_reacquiring_the_guard_hold_is_no_error(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     project = support.make_project(folder / "shop").project
     guard_hold.prepare(project)
 

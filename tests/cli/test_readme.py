@@ -27,21 +27,21 @@ def commands() -> list[str]:
 @pytest.mark.core("local", "compose")
 @pytest.mark.default_timings
 def test_the_tour_runs_as_printed_and_leaves_nothing_running(folder: Path, runtime: str) -> None:
-    """With the runtime that `haop init` chooses where an engine answers, and with the one that it chooses elsewhere."""
+    """On the runtime that `haop init` chooses with Docker, and on the one that it chooses without."""
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     if runtime == "local":
         environment["DOCKER_HOST"] = "unix:///nonexistent.sock"
     elif containers_of("shop"):
-        told = "a stack named shop is on this machine already, and the README's has that name"
-        (pytest.fail if "compose" in REQUIRED else pytest.skip)(told)
+        text = "a stack named shop is on this machine already, and the README's has that name"
+        (pytest.fail if "compose" in REQUIRED else pytest.skip)(text)
     script = "set -eu\n" + "\n".join(f"echo '$ {command}'\n{command}" for command in commands())
     try:
         done = in_a_shell(script, folder, environment)
         assert done.returncode == 0, done.stdout + done.stderr
-        for told in (f"runtime {runtime}: ", "shop is healthy", "PASSED", "writes failed for"):
-            assert told in done.stdout
-        for told in (r"drill failover kill db1 +done", r"stopped (redis, endpoint-replica, endpoint, )?db2, db1"):
-            assert re.search(told, done.stdout), told
+        for text in (f"runtime {runtime}: ", "shop is healthy", "PASSED", "writes failed for"):
+            assert text in done.stdout
+        for text in (r"drill failover kill db1 +done", r"stopped (redis, endpoint-replica, endpoint, )?db2, db1"):
+            assert re.search(text, done.stdout), text
         assert load(folder / "shop").spec.runtime == runtime
         assert not support.processes_in(folder)
         assert runtime == "local" or not containers_of("shop")
@@ -57,7 +57,7 @@ def in_a_shell(script: str, folder: Path, environment: dict[str, str]) -> subpro
 
 
 def containers_of(stack: str) -> str:
-    """Those that run and those that do not."""
+    """The ids of the stack's containers, running or stopped."""
     argv = ("docker", "ps", "--all", "--quiet", "--filter", f"label=com.docker.compose.project={stack}")
     return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=60).stdout
 

@@ -1,4 +1,4 @@
-"""What a rewind or a rebuild kept: listed with its size, age and range, and removed only by name."""
+"""`haop salvage`: WAL kept by a rewind or a rebuild is listed with size, age and range, and removed on request."""
 
 import json
 from datetime import UTC, datetime, timedelta
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.quick
 
 @pytest.fixture
 def shop(folder: Path) -> Project:
-    """Two folders as haop makes them, one that tells nothing, and what an interrupted command left."""
+    """Two salvage folders as haop makes them, one with a broken meta.json, and one from an interrupted command."""
     project = support.make_project(folder / "shop").project
     home = project.state / "salvage"
     for name, days in (("db1-old", 100), ("db2-new", 1)):
@@ -32,19 +32,19 @@ def shop(folder: Path) -> Project:
     return load(project.root)
 
 
-def test_what_is_kept_is_listed_the_oldest_first(shop: Project, haop: Haop) -> None:
+def test_salvage_list_shows_the_oldest_first(shop: Project, haop: Haop) -> None:
     document = json.loads(haop("-C", "shop", "salvage", "list", "--json").out)
     assert document["schema"] == "haop.salvage/1"
     assert [kept["name"] for kept in document["kept"]] == ["db1-old", "db2-new", "unknown"]
     assert document["kept"][0]["bytes"] > 2**20
     assert document["bytes"] > 3 * 2**20, "what an interrupted command left counts, too"
-    told = haop("-C", "shop", "salvage", "list").out
-    assert "db1-old\n  WAL that only db1 had: 0/3000000 to 0/3012A60 on timeline 2\n  1.0 MB, kept 100 d" in told
-    assert "unknown\n  origin unknown: meta.json is missing or unreadable" in told
-    assert told.splitlines()[-1] == "3 folders, 3.0 MB in .haop/salvage"
+    text = haop("-C", "shop", "salvage", "list").out
+    assert "db1-old\n  WAL that only db1 had: 0/3000000 to 0/3012A60 on timeline 2\n  1.0 MB, kept 100 d" in text
+    assert "unknown\n  origin unknown: meta.json is missing or unreadable" in text
+    assert text.splitlines()[-1] == "3 folders, 3.0 MB in .haop/salvage"
 
 
-def test_only_what_was_named_is_removed_and_only_when_confirmed(shop: Project, haop: Haop) -> None:
+def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Project, haop: Haop) -> None:
     def names() -> list[str]:
         return [kept.name for kept in salvage.listed(shop)]
 

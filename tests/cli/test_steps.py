@@ -1,4 +1,4 @@
-"""Progress: whole numbers on any terminal, and a line now and then where there is none."""
+"""Progress output: no truncated numbers on any terminal, and periodic lines without a terminal."""
 
 import io
 import time
@@ -14,21 +14,21 @@ pytestmark = pytest.mark.quick
 TITLE = "rebuild db2: stop it, clone the primary, start streaming"
 
 
-def test_on_a_narrow_terminal_no_number_is_cut() -> None:
+def test_narrow_terminal_truncates_no_number() -> None:
     out = io.StringIO()
     console = Console(file=out, force_terminal=True, force_interactive=True, width=40, color_system=None)
-    with Steps(console).step(TITLE) as tell:
-        tell("363 MB of about 1714 MB")
+    with Steps(console).step(TITLE) as report:
+        report("363 MB of about 1714 MB")
         wait_until(lambda: "about" in out.getvalue(), deadline=30, waiting_for="the detail to be shown")
     assert "363 MB of about 1714 MB" in " ".join(out.getvalue().split())
 
 
-def test_without_a_terminal_a_line_now_and_then_says_how_far_it_is() -> None:
+def test_progress_is_printed_periodically_without_a_terminal() -> None:
     out = io.StringIO()
     console = Console(file=out, force_terminal=False, width=40)
-    with Steps(console, every=0.05).step(TITLE) as tell:
+    with Steps(console, every=0.05).step(TITLE) as report:
         wait_until(lambda: out.getvalue().count("\n") > 1, deadline=30, waiting_for="two lines")
-        tell("363 MB of about 1714 MB")
+        report("363 MB of about 1714 MB")
         wait_until(lambda: "1714" in out.getvalue(), deadline=30, waiting_for="how far it is")
     lines = out.getvalue().splitlines()
     assert all(line.startswith(f"... {TITLE}  ") for line in lines[:-1]), lines
@@ -36,11 +36,11 @@ def test_without_a_terminal_a_line_now_and_then_says_how_far_it_is() -> None:
     assert lines[-1].startswith(f"ok {TITLE}  ")
 
 
-def test_a_step_that_fails_leaves_no_reminder_behind() -> None:
+def test_failed_step_stops_its_progress_lines() -> None:
     out = io.StringIO()
     with pytest.raises(ZeroDivisionError), Steps(Console(file=out, width=40), every=0.01).step("divide"):
         _ = 1 // 0
-    told = out.getvalue()
-    assert told.splitlines()[-1].startswith("failed divide  ")
+    output = out.getvalue()
+    assert output.splitlines()[-1].startswith("failed divide  ")
     time.sleep(0.05)
-    assert out.getvalue() == told
+    assert out.getvalue() == output

@@ -1,4 +1,4 @@
-"""What haop prints never ends it: a terminal of Latin-1, one of ASCII, one that is gone."""
+"""Output never crashes haop: on a Latin-1 terminal, an ASCII terminal, or a closed stream."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from tests import support
 from tests.findings import assert_succeeded
 
 HAOP = (sys.executable, "-m", "haop")
-# Whatever locales a machine has: Latin-1 as `LC_ALL=es_ES` has it, and ASCII also for files and paths.
+# Independent of the installed locales: Latin-1 as with `LC_ALL=es_ES`, and ASCII also for files and paths.
 TERMINALS = {
     "latin-1": {"PYTHONIOENCODING": "latin-1:strict"},
     "ascii": {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0", "PYTHONIOENCODING": "ascii:strict"},
@@ -22,7 +22,7 @@ TERMINALS = {
 
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
-    """Guarded; in a folder whose name ASCII does not have. haop.toml and .env begin as some editors leave them."""
+    """A guarded cluster in a folder with a non-ASCII name. haop.toml and .env begin with a byte order mark."""
     with support.folder() as folder:
         cluster = support.make_project(folder / "niño", guard=True)
         for name in ("haop.toml", ".env"):
@@ -61,21 +61,21 @@ def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
 
 
 @pytest.mark.parametrize("terminal", ["ascii", "latin-1"])
-def test_a_drill_gives_its_verdict(shop: Cluster, terminal: str) -> None:
+def test_drill_prints_its_verdict_in_any_encoding(shop: Cluster, terminal: str) -> None:
     done = run(shop, terminal, "drill", "failover", "--yes")
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(rb"PASSED  kill db\d > db\d", done.stdout), done.stdout
     for command in ("events", "logs"):
-        told = run(shop, terminal, command)
-        assert (told.returncode, b"Traceback" in told.stderr) == (0, False), told.stderr
+        shown = run(shop, terminal, command)
+        assert (shown.returncode, b"Traceback" in shown.stderr) == (0, False), shown.stderr
 
 
-def test_a_drill_goes_on_when_who_read_its_progress_is_gone(shop: Cluster) -> None:
+def test_drill_continues_after_stderr_is_closed(shop: Cluster) -> None:
     argv = (*HAOP, "drill", "failover", "--yes")
     with subprocess.Popen(argv, cwd=shop.project.root, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as drill:
         assert drill.stdout
         assert drill.stderr
         drill.stderr.readline()
         drill.stderr.close()
-        told = drill.stdout.read()
-    assert (drill.returncode, b"PASSED" in told) == (0, True), told
+        stdout = drill.stdout.read()
+    assert (drill.returncode, b"PASSED" in stdout) == (0, True), stdout

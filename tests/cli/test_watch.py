@@ -16,7 +16,7 @@ from tests.conftest import Haop, only_local
 
 
 class Terminal:
-    """What a person would see, and type."""
+    """A pseudo-terminal that runs `haop status --watch`."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._ours, theirs = pty.openpty()
@@ -50,8 +50,8 @@ class Terminal:
 
 
 @pytest.mark.core
-@only_local  # the screen has never heard of containers
-def test_the_screen_shows_the_last_minute_and_a_log(runtime: str) -> None:
+@only_local  # the screen does not depend on the runtime
+def test_watch_shows_wal_history_node_log_and_sorting(runtime: str) -> None:
     with support.folder() as folder, support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
         terminal = Terminal(shop)
         try:
@@ -73,7 +73,7 @@ def test_the_screen_shows_the_last_minute_and_a_log(runtime: str) -> None:
 
 
 @pytest.mark.quick
-def test_it_needs_a_terminal(haop: Haop) -> None:
+def test_watch_needs_a_terminal(haop: Haop) -> None:
     assert haop("init", "shop", "--runtime", "local").code == 0
     done = haop("-C", "shop", "status", "--watch")
     assert (done.code, "--watch needs a terminal" in done.err) == (2, True)

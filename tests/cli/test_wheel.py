@@ -1,4 +1,4 @@
-"""The built wheel, alone in a clean environment, does what the checkout does."""
+"""The built wheel works in a clean virtual environment, like the checkout."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.usefixtures("default_ports")
 CHECKOUT = Path(__file__).parents[2]
 
 
-def ran(*argv: str, cwd: Path, **environment: str) -> str:
+def run_checked(*argv: str, cwd: Path, **environment: str) -> str:
     done = subprocess.run(
         argv, cwd=cwd, env={**os.environ, **environment}, capture_output=True, text=True, check=False, timeout=240
     )
@@ -27,19 +27,19 @@ def ran(*argv: str, cwd: Path, **environment: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def place() -> Iterator[Path]:
+def workdir() -> Iterator[Path]:
     with support.folder() as path:
         yield path
 
 
 @pytest.fixture(scope="module")
-def wheel(place: Path) -> Path:
-    ran(sys.executable, "-m", "build", "--wheel", "--outdir", str(place / "dist"), str(CHECKOUT), cwd=place)
-    (built,) = (place / "dist").glob("haop-*.whl")
+def wheel(workdir: Path) -> Path:
+    run_checked(sys.executable, "-m", "build", "--wheel", "--outdir", str(workdir / "dist"), str(CHECKOUT), cwd=workdir)
+    (built,) = (workdir / "dist").glob("haop-*.whl")
     return built
 
 
-def test_templates_and_compose_travel_inside(wheel: Path) -> None:
+def test_wheel_contains_templates_and_compose(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         inside = set(archive.namelist())
     for kept in ("templates", "compose", "haop"):
@@ -50,44 +50,61 @@ def test_templates_and_compose_travel_inside(wheel: Path) -> None:
     assert not [name for name in inside if name.startswith(("tests/", "templates/", "compose/", "benchmarks/"))]
 
 
-def test_it_runs_in_a_clean_environment(wheel: Path, place: Path) -> None:
-    ran(sys.executable, "-m", "venv", str(place / "venv"), cwd=place)
-    ran(str(place / "venv" / "bin" / "pip"), "install", "--quiet", "--disable-pip-version-check", str(wheel), cwd=place)
-    haop = str(place / "venv" / "bin" / "haop")
+def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
+    run_checked(sys.executable, "-m", "venv", str(workdir / "venv"), cwd=workdir)
+    run_checked(
+        str(workdir / "venv" / "bin" / "pip"),
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        str(wheel),
+        cwd=workdir,
+    )
+    haop = str(workdir / "venv" / "bin" / "haop")
     bindir = str(installation(support.available()[-1]).bindir)
     # -I: the checkout is not on the path, whatever PYTHONPATH says.
-    where = ran(str(place / "venv" / "bin" / "python"), "-I", "-c", "import haop; print(haop.__file__)", cwd=place)
-    assert where.startswith(str(place / "venv"))
-    assert ran(haop, "--version", cwd=place).startswith("haop ")
+    where = run_checked(
+        str(workdir / "venv" / "bin" / "python"), "-I", "-c", "import haop; print(haop.__file__)", cwd=workdir
+    )
+    assert where.startswith(str(workdir / "venv"))
+    assert run_checked(haop, "--version", cwd=workdir).startswith("haop ")
     files = ["haop.toml", ".env", ".env.example", ".gitignore", "stack/node.sh", "stack/postgresql.conf"]
     more: dict[str, list[str]] = {
         "local": [],
         "compose": ["stack/compose.yaml", "stack/health.sh", "stack/redis.sh", "stack/roles.sql"],
     }
-    for runtime, its_own in more.items():
-        told = ran(haop, "init", runtime, "--runtime", runtime, cwd=place, HAOP_PG_BINDIR=bindir)
-        assert f"cluster '{runtime}'" in told
-        for name in (*files, *its_own):
-            assert (place / runtime / name).stat().st_size > 0
-        ran(haop, "-C", runtime, "render", "--check", cwd=place, HAOP_PG_BINDIR=bindir)
+    for runtime, runtime_files in more.items():
+        output = run_checked(haop, "init", runtime, "--runtime", runtime, cwd=workdir, HAOP_PG_BINDIR=bindir)
+        assert f"cluster '{runtime}'" in output
+        for name in (*files, *runtime_files):
+            assert (workdir / runtime / name).stat().st_size > 0
+        run_checked(haop, "-C", runtime, "render", "--check", cwd=workdir, HAOP_PG_BINDIR=bindir)
 
 
-def test_the_django_kit_alone_brings_nothing_of_the_command_line(place: Path) -> None:
+def test_django_kit_wheel_has_no_cli_dependencies(workdir: Path) -> None:
     # Without --wheel, build makes the sdist and then the wheel from it.
-    ran(sys.executable, "-m", "build", "--outdir", str(place / "kit"), str(CHECKOUT / "haop-django"), cwd=place)
-    kit = place / "kit" / f"haop_django-{__version__}-py3-none-any.whl"
-    ran(sys.executable, "-m", "build", "--wheel", "--outdir", str(place), str(CHECKOUT / "haop-django"), cwd=place)
-    with zipfile.ZipFile(kit) as from_sdist, zipfile.ZipFile(place / kit.name) as from_checkout:
+    run_checked(
+        sys.executable, "-m", "build", "--outdir", str(workdir / "kit"), str(CHECKOUT / "haop-django"), cwd=workdir
+    )
+    kit = workdir / "kit" / f"haop_django-{__version__}-py3-none-any.whl"
+    run_checked(
+        sys.executable, "-m", "build", "--wheel", "--outdir", str(workdir), str(CHECKOUT / "haop-django"), cwd=workdir
+    )
+    with zipfile.ZipFile(kit) as from_sdist, zipfile.ZipFile(workdir / kit.name) as from_checkout:
         assert sorted(from_sdist.namelist()) == sorted(from_checkout.namelist())
-    ran(sys.executable, "-m", "venv", str(place / "web"), cwd=place)
-    python, pip = str(place / "web" / "bin" / "python"), ("-m", "pip", "--quiet", "--disable-pip-version-check")
-    ran(python, *pip, "install", str(kit), cwd=place)
-    there = {line.split("==")[0].lower() for line in ran(python, "-m", "pip", "freeze", cwd=place).splitlines()}
-    assert "django" in there
-    assert not there & {"docker", "typer", "rich", "psutil", "jinja2", "cryptography", "haop"}, there
-    (place / "settings.py").write_text(
+    run_checked(sys.executable, "-m", "venv", str(workdir / "web"), cwd=workdir)
+    python, pip = str(workdir / "web" / "bin" / "python"), ("-m", "pip", "--quiet", "--disable-pip-version-check")
+    run_checked(python, *pip, "install", str(kit), cwd=workdir)
+    installed = {
+        line.split("==")[0].lower() for line in run_checked(python, "-m", "pip", "freeze", cwd=workdir).splitlines()
+    }
+    assert "django" in installed
+    assert not installed & {"docker", "typer", "rich", "psutil", "jinja2", "cryptography", "haop"}, installed
+    (workdir / "settings.py").write_text(
         'import haop.django\nSECRET_KEY = "x"\nINSTALLED_APPS = ["haop.django"]\nDATABASES = haop.django.databases()\n'
         'MIDDLEWARE = ["haop.django.HealthCheckMiddleware"]\n'
     )
-    asked = {"DJANGO_SETTINGS_MODULE": "settings", "DATABASE_URL": "postgresql://a:b@h,i/d?sslmode=verify-full"}
-    assert "no issues" in ran(python, "-m", "django", "check", cwd=place, PYTHONPATH=str(place), **asked)
+    environment = {"DJANGO_SETTINGS_MODULE": "settings", "DATABASE_URL": "postgresql://a:b@h,i/d?sslmode=verify-full"}
+    assert "no issues" in run_checked(
+        python, "-m", "django", "check", cwd=workdir, PYTHONPATH=str(workdir), **environment
+    )

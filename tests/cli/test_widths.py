@@ -1,4 +1,4 @@
-"""Every table on a narrow terminal: what matters is there, whole."""
+"""Every table on a narrow terminal: the important columns are not truncated."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -26,7 +26,7 @@ WIDTHS = (160, 80, 60)
 NOW = datetime(2026, 1, 31, 9, 15, tzinfo=UTC)
 
 
-def drawn(width: int, what: RenderableType) -> str:
+def rendered(width: int, what: RenderableType) -> str:
     console = Console(width=width, highlight=False, color_system=None)
     with console.capture() as capture:
         console.print(what)
@@ -61,8 +61,8 @@ def rows(text: str, *names: str) -> Iterator[list[str]]:
 
 
 @pytest.mark.parametrize("width", WIDTHS)
-def test_a_node_its_port_its_role_and_its_state_are_whole(width: int) -> None:
-    text = drawn(width, tables.status(*status()))
+def test_status_table_is_not_truncated(width: int) -> None:
+    text = rendered(width, tables.status(*status()))
     one, two, three = rows(text, "db1", "db2", "db3")
     assert one[:4] == ["db1", "127.0.0.1:32001", "primary", "running"]
     assert two[:5] == ["db2", "127.0.0.1:32002", "standby", "not", "streaming"]
@@ -71,7 +71,7 @@ def test_a_node_its_port_its_role_and_its_state_are_whole(width: int) -> None:
 
 
 @pytest.mark.parametrize("width", WIDTHS)
-def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
+def test_check_table_is_not_truncated(width: int) -> None:
     spec, _ = status()
     evidence = "10,000 rows of public.orders_of_the_last_ten_years, a token written on db1 was replayed after 3 ms"
     outcomes = {"write-refused": Outcome.OK, "replication-role": Outcome.NOT_COMPARED}
@@ -79,7 +79,7 @@ def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
         Check(check=name, node="db2", outcome=outcome, evidence=evidence, seconds=0.0123)
         for name, outcome in outcomes.items()
     )
-    text = drawn(width, check.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
+    text = rendered(width, check.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
     assert [row[:2] for row in rows(text, "write-refused", "replication-role")] == [
         ["write-refused", "db2"],
         ["replication-role", "db2"],
@@ -88,15 +88,15 @@ def test_a_check_its_node_and_its_outcome_are_whole(width: int) -> None:
 
 
 @pytest.mark.parametrize("width", WIDTHS)
-def test_a_drill_and_its_figures_are_whole(width: int) -> None:
+def test_drill_report_is_not_truncated(width: int) -> None:
     done = report(buckets=(5,) * 55 + (0,) * 3 + (2,) * 2, bucket_span=(-55.0, 5.0), application=SEEN)
-    text = drawn(width, drill.report(done))
+    text = rendered(width, drill.report(done))
     assert f"{'kill db1 ↑':>56}" in text
     assert "█" * 55 + "···" in text
-    history = drawn(width, drill.history([done, LOSSY]))
+    history = rendered(width, drill.history([done, LOSSY]))
     assert [row[0] for row in rows(history, done.id, LOSSY.id)] == [done.id, LOSSY.id]
     assert "missed" in history
-    series = drawn(width, drill.series(Series(fault="kill", wanted=2, reports=(done, LOSSY))))
+    series = rendered(width, drill.series(Series(fault="kill", wanted=2, reports=(done, LOSSY))))
     for word in ("passed", "missed", "p50", "max", "sum"):
         assert word in series
-    drawn(width, drill.catalogue(dict.fromkeys(drills())))
+    rendered(width, drill.catalogue(dict.fromkeys(drills())))

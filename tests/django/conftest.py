@@ -1,4 +1,4 @@
-"""A cluster with a guard and one without, each with the table of the trial project, and the project served."""
+"""Two clusters, with and without a guard; each has the table of the trial project."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +15,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 
-# Django's settings of these are those of processes of their own.
+# These modules need their own Django settings, so they run in subprocesses.
 collect_ignore = [
     "contract",
     "pool_race.py",
@@ -46,7 +46,7 @@ def unguarded() -> Iterator[Cluster]:
 
 @contextmanager
 def _prepared(*, guard: bool) -> Iterator[Cluster]:
-    """Shared by a module's tests: each finds it whole."""
+    """A cluster that a module's tests share; it is healthy at the start of each."""
     with support.folder() as folder, support.running(support.make_project(folder / "shop", guard=guard)) as cluster:
         support.sql(cluster, support.primary_of(cluster), TABLE, database=cluster.project.spec.database)
         yield cluster
@@ -54,7 +54,7 @@ def _prepared(*, guard: bool) -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(guarded: Cluster) -> Cluster:
-    """With a guard, which replaces a primary that is gone."""
+    """A healthy cluster with a guard: failover is automatic."""
     make_whole(guarded)
     assert process.running_guard(guarded.project)
     return guarded
@@ -62,7 +62,7 @@ def shop(guarded: Cluster) -> Cluster:
 
 @pytest.fixture
 def plain(unguarded: Cluster) -> Cluster:
-    """Without: what breaks stays so."""
+    """A healthy cluster without a guard: no automatic failover or repair."""
     make_whole(unguarded)
     return unguarded
 

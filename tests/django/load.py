@@ -1,4 +1,4 @@
-"""Clients of the trial project, at work while something breaks."""
+"""HTTP clients that load the trial project during a fault."""
 
 import threading
 import time
@@ -14,7 +14,7 @@ PACE_SECONDS = 0.02
 
 @dataclass
 class Clients:
-    """What they were answered, in order of time; each with the moment at which it was asked."""
+    """The responses in order of time, each with the time of its request."""
 
     reads: list[tuple[float, Answer]] = field(default_factory=list)
     writes: list[tuple[float, Answer]] = field(default_factory=list)
@@ -42,7 +42,7 @@ class Clients:
 
 @contextmanager
 def clients(site: Served, *, readers: int = 6, writers: int = 2) -> Iterator[Clients]:
-    """Each asks as soon as it has been answered; they have begun when the block does."""
+    """Readers and writers in a closed loop; they are already running when the block begins."""
     seen, until = Clients(), threading.Event()
 
     def ask(kept: list[tuple[float, Answer]], method: str, path: str) -> None:

@@ -26,7 +26,7 @@ def await_closed(pool):
 
 
 def find_server_dead(_):
-    """What another request does meanwhile."""
+    """Simulate another request that finds the server dead."""
     pool = connection.pool
     with suppress(psycopg.OperationalError):
         ClusterConnection.connect(**connection.get_connection_params())
@@ -35,7 +35,7 @@ def find_server_dead(_):
 
 
 def close_after_short_outage(pool):
-    """The route went down and is up again when the request looks."""
+    """The route went down, and is up again when the request checks it."""
     _close_pool(connection.alias)
     await_closed(pool)
 

@@ -29,7 +29,7 @@ REPOSITORY = Path(__file__).parents[2]
 
 @dataclass(frozen=True)
 class Answer:
-    """What a page answered; status 0: nothing did."""
+    """An HTTP response; status 0 if none arrived."""
 
     status: int
     headers: Mapping[str, str]
@@ -41,19 +41,19 @@ class Answer:
         return json.loads(self.body)
 
 
-class _Stays(urllib.request.HTTPRedirectHandler):
-    """A redirect is an answer."""
+class _NoRedirects(urllib.request.HTTPRedirectHandler):
+    """Returns a redirect as the response."""
 
     def redirect_request(self, *_: Any) -> None:
-        """Goes nowhere."""
+        """Follow no redirect."""
 
 
-_OPENER = urllib.request.build_opener(_Stays)
+_OPENER = urllib.request.build_opener(_NoRedirects)
 
 
 @dataclass
 class Browser:
-    """A client that keeps its cookies, unless told not to, and follows no redirect."""
+    """An HTTP client that keeps its cookies and follows no redirect."""
 
     url: str
     cookies: dict[str, str] = field(default_factory=dict)
@@ -66,15 +66,15 @@ class Browser:
         return self.ask("POST", path, headers)
 
     def send(self, path: str, form: Mapping[str, str]) -> Answer:
-        """A form, as a page of this site sends it."""
+        """Post a form with a CSRF token."""
         self.cookies.setdefault("csrftoken", "t" * 32)
         return self.ask("POST", path, {"X-CSRFToken": self.cookies["csrftoken"]}, urlencode(form).encode())
 
     def ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None = None) -> Answer:
-        told = {key.replace("_", "-"): value for key, value in headers.items()}
+        sent = {key.replace("_", "-"): value for key, value in headers.items()}
         if self.cookies:
-            told["Cookie"] = "; ".join(f"{key}={value}" for key, value in self.cookies.items())
-        request = urllib.request.Request(f"{self.url}{path}", body, told, method=method)  # noqa: S310 - http
+            sent["Cookie"] = "; ".join(f"{key}={value}" for key, value in self.cookies.items())
+        request = urllib.request.Request(f"{self.url}{path}", body, sent, method=method)  # noqa: S310 - http
         begun = time.monotonic()
         try:
             try:
@@ -95,7 +95,7 @@ class Browser:
 
 
 def urls(cluster: Cluster) -> dict[str, str]:
-    """What an application on this machine is told of its cluster."""
+    """The environment that connects an application on this machine to the cluster."""
     spec, authority = cluster.project.spec, cluster.project.state / "tls" / "ca.crt"
     hosts = ",".join(str(cluster.runtime.endpoint(node.name)) for node in spec.nodes)
     tls = f"?sslmode=verify-full&sslrootcert={quote(str(authority))}" if authority.exists() else ""
@@ -105,7 +105,7 @@ def urls(cluster: Cluster) -> dict[str, str]:
 
 @dataclass
 class Served:
-    """An application at work."""
+    """A running application."""
 
     url: str
     log: Path
@@ -115,7 +115,7 @@ class Served:
     def browser(self) -> Browser:
         return Browser(self.url)
 
-    def said(self, what: str) -> list[str]:
+    def log_lines(self, what: str) -> list[str]:
         lines = self.log.read_text().splitlines() if self.lines is None else self.lines
         return [line for line in lines if what in line]
 
@@ -134,11 +134,13 @@ def served(
     live: str = "/api/health/live",
     python: tuple[str, ...] = (sys.executable,),
 ) -> Iterator[Served]:
-    """The application, answering; its log is printed on failure, and its processes are gone afterwards."""
+    """Run the application. Its log is printed on failure, and its processes are stopped afterwards."""
     port = support.free_ports(1)
-    told = {key: value for key, value in os.environ.items() if not key.startswith(("DATABASE_", "DJANGO_", "REDIS_"))}
-    told |= urls(cluster) if cluster else {}
-    told |= {
+    variables = {
+        key: value for key, value in os.environ.items() if not key.startswith(("DATABASE_", "DJANGO_", "REDIS_"))
+    }
+    variables |= urls(cluster) if cluster else {}
+    variables |= {
         "DJANGO_SETTINGS_MODULE": f"{application}.settings",
         "PYTHONPATH": str(REPOSITORY),
         "PYTHONFAULTHANDLER": "1",
@@ -167,7 +169,7 @@ def served(
         process = subprocess.Popen(
             (*python, "-m", *kind),
             cwd=folder,
-            env=told,
+            env=variables,
             stdout=log,
             stderr=log,
             stdin=subprocess.DEVNULL,
@@ -179,7 +181,7 @@ def served(
             yield made
         except BaseException:
             print("--- sessions", *(_sessions(cluster) if cluster else ()), sep="\n")
-            os.killpg(process.pid, signal.SIGSEGV)  # each thread says where it is
+            os.killpg(process.pid, signal.SIGSEGV)  # faulthandler prints each thread's stack
             process.wait(10)
             print("--- application", *made.log.read_text().splitlines()[-150:], sep="\n")
             raise
@@ -194,7 +196,7 @@ def served(
 
 
 def _sessions(cluster: Cluster) -> Iterator[object]:
-    """Who is at work on each node that answers, and what they wait for."""
+    """The active sessions of each reachable node, with their wait events."""
     busy = "SELECT backend_type, usename, wait_event, query FROM pg_stat_activity WHERE state IS DISTINCT FROM 'idle'"
     for node in cluster.project.spec.nodes:
         with suppress(HaopError, psycopg.Error):
@@ -207,9 +209,9 @@ def _answers(made: Served, process: "subprocess.Popen[bytes]", path: str) -> boo
 
 
 def await_status(site: Served, expected: str) -> None:
-    """The health endpoint says so; its answers are good for a second."""
+    """Wait until the health endpoint reports that status; it caches its answer for a second."""
     wait_until(
         lambda: site.browser().get("/api/health/").json["status"] == expected,
         deadline=20,
-        waiting_for=f"{expected} to be told",
+        waiting_for=f"{expected} to be reported",
     )

@@ -1,4 +1,4 @@
-"""`haop check --url`: an application that tells the truth, one that does not, and what is no application at all."""
+"""`haop check --url`: correct health reports, wrong ones, and URLs that are no health endpoint."""
 
 import json
 import socket
@@ -26,8 +26,8 @@ def check(cluster: Cluster, url: str) -> tuple[int, dict[str, Any]]:
 
 
 @contextmanager
-def answering(status: int, body: bytes) -> Iterator[str]:
-    """A fake, because a real application of ours does not lie, and answers in its own shape alone."""
+def fake_endpoint(status: int, body: bytes) -> Iterator[str]:
+    """A server with a fixed response: the real kit gives neither wrong nor malformed reports."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -48,29 +48,29 @@ def answering(status: int, body: bytes) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("details", [True, False])
-def test_the_truth_is_ok(plain: Cluster, details: bool) -> None:
+def test_correct_health_report_is_ok(plain: Cluster, details: bool) -> None:
     with served(plain, settings={"HAOP_HEALTH_DETAILS": details}) as site:
         assert site.browser().post("/add").status == 200
         code, row = check(plain, f"{site.url}/api/health/")
         assert (code, row["outcome"]) == (0, "ok"), row
         assert row["evidence"] == "it reports healthy, which is correct: default connected, replica connected"
         plain.runtime.kill(support.standby_of(plain))
-        await_status(site, "degraded")  # its answer is good for a second
+        await_status(site, "degraded")  # the report is cached for a second
         code, row = check(plain, f"{site.url}/api/health/")
         assert row["outcome"] == "ok", row
         assert row["evidence"].startswith("it reports degraded, which is correct")
 
 
 def document(status: str, default: str, replica: str, **details: Any) -> bytes:
-    told: dict[str, Any] = {"status": status, "databases": {"default": default, "replica": replica}}
-    return json.dumps(told | ({"details": details} if details else {})).encode()
+    report: dict[str, Any] = {"status": status, "databases": {"default": default, "replica": replica}}
+    return json.dumps(report | ({"details": details} if details else {})).encode()
 
 
-def test_what_is_not_so_is_a_difference(plain: Cluster) -> None:
+def test_wrong_health_report_is_a_difference(plain: Cluster) -> None:
     standby, primary = support.standby_of(plain), support.primary_of(plain)
     place = str(plain.runtime.endpoint(standby))
     pinned = {"default": {"connected_to": place}}
-    lies = [
+    wrong_reports = [
         (503, document("unavailable", "disconnected", "disconnected"), f"it cannot write, but {primary} is primary"),
         (200, document("degraded", "connected", "disconnected"), f"replica is disconnected, but {standby} can answer"),
         (503, document("unavailable", "connected", "connected"), f"{primary} is primary and answers"),
@@ -90,8 +90,8 @@ def test_what_is_not_so_is_a_difference(plain: Cluster) -> None:
             f"it gets no answer from {standby}",
         ),
     ]
-    for status, body, says in lies:
-        with answering(status, body) as url:
+    for status, body, says in wrong_reports:
+        with fake_endpoint(status, body) as url:
             code, row = check(plain, url)
             assert (code, row["outcome"]) == (3, "different"), row
             assert says in row["evidence"]
@@ -105,23 +105,21 @@ def test_what_is_not_so_is_a_difference(plain: Cluster) -> None:
      (200, b'{"status": "healthy", "databases": {"default": "connected", "\\u001b[2J\\ud800": "x"}}'),
      (200, b"[" * 99_999)],
 )  # fmt: skip
-def test_what_is_no_health_endpoint_is_not_compared(plain: Cluster, status: int, body: bytes) -> None:
-    with answering(status, body) as url:
+def test_malformed_health_report_is_not_compared(plain: Cluster, status: int, body: bytes) -> None:
+    with fake_endpoint(status, body) as url:
         code, row = check(plain, url)
     assert (code, row["outcome"]) == (5, "not compared"), row
     assert "/api/health/" in row["hint"]
 
 
-def test_nobody_there_is_not_compared(plain: Cluster) -> None:
+def test_refused_connection_is_not_compared(plain: Cluster) -> None:
     code, row = check(plain, f"http://127.0.0.1:{support.free_ports(1)}/api/health/")
     assert (code, row["outcome"]) == (5, "not compared")
     assert "Connection refused" in row["evidence"]
 
 
-def test_an_answer_that_never_ends_is_waited_for_no_longer_than_any(
-    plain: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A byte now and then is never late for a socket; a fake, as no server of ours does that."""
+def test_endless_response_times_out(plain: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake server drips bytes, so that no socket timeout fires."""
     monkeypatch.setattr(application, "ANSWER_SECONDS", 1.0)
     with socket.create_server(("127.0.0.1", 0)) as listening:
 
@@ -148,7 +146,7 @@ def test_an_answer_that_never_ends_is_waited_for_no_longer_than_any(
     ["", "localhost:8000", "ftp://host/x", "http://", "file:///etc/passwd", "http://a:b@h/", "http://h:80000/",
      "http://h:port/", "http://[::1/", "http://h/é", "http://h", "http://h/a b"],
 )  # fmt: skip
-def test_what_is_no_url_is_refused(plain: Cluster, url: str) -> None:
+def test_invalid_url_is_refused(plain: Cluster, url: str) -> None:
     done = CliRunner().invoke(app, ["-C", str(plain.project.root), "check", "--url", url])
     assert done.exit_code == 2
     assert "expected a URL such as" in done.stderr

@@ -1,4 +1,4 @@
-"""Objects of a third database, management commands on each alias: as plain Django has it."""
+"""Objects of a third database, and management commands on each alias, behave as in plain Django."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from tests.django.serving import REPOSITORY, urls
 
 @pytest.fixture
 def legacy(plain: Cluster) -> Cluster:
-    """With a second database beside the cluster's own, both with the project's tables."""
+    """The cluster with a second database; both have the project's tables."""
     primary = support.primary_of(plain)
     if not support.sql(plain, primary, "SELECT 1 FROM pg_database WHERE datname = 'legacy'"):
         support.sql(plain, primary, "CREATE DATABASE legacy OWNER shop")
@@ -27,9 +27,14 @@ def legacy(plain: Cluster) -> Cluster:
 
 
 def python(cluster: Cluster, *argv: str, **environment: str) -> "subprocess.CompletedProcess[str]":
-    told = {**os.environ, **urls(cluster), "DJANGO_SETTINGS_MODULE": "tests.django.contract.settings", **environment}
+    variables = {
+        **os.environ,
+        **urls(cluster),
+        "DJANGO_SETTINGS_MODULE": "tests.django.contract.settings",
+        **environment,
+    }
     return subprocess.run(
-        (sys.executable, *argv), cwd=REPOSITORY, env=told, capture_output=True, text=True, timeout=120, check=False
+        (sys.executable, *argv), cwd=REPOSITORY, env=variables, capture_output=True, text=True, timeout=120, check=False
     )
 
 
@@ -46,8 +51,8 @@ def test_objects_of_another_database_stay_there(legacy: Cluster) -> None:
         assert found[case] == outcome, case
 
 
-def test_what_belongs_to_an_object_of_the_replica_is_read_there(legacy: Cluster) -> None:
-    """As from any alias: a backup would hold the rows of two servers."""
+def test_related_objects_of_a_replica_object_are_read_there(legacy: Cluster) -> None:
+    """As for any alias: otherwise a dump would mix the rows of two servers."""
     ask = """if True:
         import django; django.setup()
         from django.db import router
@@ -57,7 +62,7 @@ def test_what_belongs_to_an_object_of_the_replica_is_read_there(legacy: Cluster)
     assert python(legacy, "-c", ask).stdout == "replica default\n"
 
 
-def test_what_is_asked_for_on_the_standby_is_read_where_it_lives(legacy: Cluster) -> None:
+def test_from_replica_leaves_other_databases_alone(legacy: Cluster) -> None:
     ask = """if True:
         import django; django.setup()
         from haop.django import from_replica
@@ -68,14 +73,14 @@ def test_what_is_asked_for_on_the_standby_is_read_where_it_lives(legacy: Cluster
     assert python(legacy, "-c", ask).stdout == "legacy legacy replica replica\n"
 
 
-def test_a_backup_of_the_replica_is_not_empty(legacy: Cluster) -> None:
+def test_dumpdata_of_the_replica_is_complete(legacy: Cluster) -> None:
     outcomes(legacy, PLAIN="1")
     dumps = [python(legacy, "-m", "django", "dumpdata", "--database", alias) for alias in ("default", "replica")]
     assert [dump.returncode for dump in dumps] == [0, 0], dumps
     assert json.loads(dumps[1].stdout) == json.loads(dumps[0].stdout) != []
 
 
-def test_who_migrates_a_standby_hears_of_it(legacy: Cluster) -> None:
+def test_migration_on_a_standby_fails_as_read_only(legacy: Cluster) -> None:
     assert "contract_thing" in str(support.sql(legacy, support.primary_of(legacy), TABLES, database="shop"))
     nothing = python(legacy, "-m", "django", "migrate", "--database", "replica")
     assert nothing.returncode == 0, nothing.stderr

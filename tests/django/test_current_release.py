@@ -1,4 +1,4 @@
-"""Django's current release, which wants a newer Python than this machine may have: in the image of one."""
+"""Django's current release, in a container: it may need a newer Python than this machine has."""
 
 import os
 import platform
@@ -21,7 +21,7 @@ PASSED_ON = ("DATABASE_URL", "DJANGO_SETTINGS_MODULE", "PLAIN", "PYTHONPATH", "T
 
 @pytest.fixture(scope="module")
 def packages() -> Iterator[Path]:
-    """What an application installs, for that Python."""
+    """An application's dependencies, installed for the image's Python."""
     require_compose()
     wheels = (f"manylinux{kind}_{platform.machine()}" for kind in ("2014", "_2_17", "_2_28"))
     with support.folder() as folder:
@@ -45,7 +45,7 @@ def packages() -> Iterator[Path]:
 
 
 def python(cluster: Cluster, packages: Path) -> tuple[str, ...]:
-    """That Python, on this machine's network and with its files; what it is told is in the environment."""
+    """The command for the image's Python, with this machine's network and files, and the variables of PASSED_ON."""
     places = (REPOSITORY, packages, cluster.project.root)
     return (
         "docker",
@@ -65,13 +65,20 @@ def python(cluster: Cluster, packages: Path) -> tuple[str, ...]:
     )
 
 
-def test_it_keeps_the_same_contract(shop: Cluster, packages: Path) -> None:
-    """Tests do not notice the kit, pages go on through a failover."""
+def test_current_django_release_is_supported(shop: Cluster, packages: Path) -> None:
+    """The application's tests pass with the kit, and its pages keep working during a failover."""
     primary, path = support.primary_of(shop), f"{REPOSITORY}:{packages}"
     support.sql(shop, primary, "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop")
     suite = ("-m", "django", "test", "tests.django.trial.suite", "--noinput")
-    told = {**os.environ, **urls(shop), "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings", "PYTHONPATH": path}
-    done = subprocess.run((*python(shop, packages), *suite), env=told, capture_output=True, text=True, check=False)
+    environment = {
+        **os.environ,
+        **urls(shop),
+        "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings",
+        "PYTHONPATH": path,
+    }
+    done = subprocess.run(
+        (*python(shop, packages), *suite), env=environment, capture_output=True, text=True, check=False
+    )
     assert done.returncode == 0, done.stderr
     with served(shop, python=python(shop, packages), environment={"PYTHONPATH": path}) as site:
         assert site.browser().post("/add").status == 200

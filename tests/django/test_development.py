@@ -1,4 +1,4 @@
-"""Where there is no cluster: SQLite, an image that is built, a test runner. And what tools make of the aliases."""
+"""The kit without a cluster (SQLite, an image build, a test runner), and with dbshell and task queues."""
 
 import json
 import os
@@ -20,12 +20,12 @@ TRIAL = "tests.django.trial.settings"
 
 
 def manage(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]":
-    told = {key: value for key, value in os.environ.items() if not key.startswith("DATABASE_")}
-    told |= {"DJANGO_SETTINGS_MODULE": TRIAL, "PYTHONPATH": str(REPOSITORY), **environment}
+    variables = {key: value for key, value in os.environ.items() if not key.startswith("DATABASE_")}
+    variables |= {"DJANGO_SETTINGS_MODULE": TRIAL, "PYTHONPATH": str(REPOSITORY), **environment}
     return subprocess.run(
         (sys.executable, "-W", "error", "-m", "django", *argv),
         cwd=environment.get("PWD", REPOSITORY),
-        env=told,
+        env=variables,
         capture_output=True,
         text=True,
         timeout=120,
@@ -34,7 +34,7 @@ def manage(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]"
 
 
 @pytest.mark.quick
-def test_with_sqlite_the_kit_does_nothing_and_says_so_once(folder: Path) -> None:
+def test_kit_is_inactive_with_sqlite(folder: Path) -> None:
     url = f"sqlite:///{folder}/db.sqlite3"
     checked = manage("check", DATABASE_URL=url)
     assert checked.returncode == 0, checked.stderr
@@ -64,18 +64,18 @@ def test_an_image_is_built_without_a_database(folder: Path) -> None:
         assert done.returncode == code, done.stderr
         assert "DATABASE_URL_FILE and DATABASE_URL are not set" in done.stderr
     made = manage("makemigrations", "--check", PWD=str(folder), PYTHONWARNINGS="default")
-    assert "ImproperlyConfigured" not in made.stderr, "Django goes on with a warning"
+    assert "ImproperlyConfigured" not in made.stderr, "Django continues with a warning"
 
 
 @pytest.mark.quick
-def test_a_backend_that_is_made_from_the_kits_is_accepted() -> None:
+def test_derived_backend_is_accepted() -> None:
     url = "postgresql://shop@db1,db2/shop?sslmode=verify-full"
-    told = {"ENGINE": "tests.django.trial.backend"}
-    assert "no issues" in manage("check", DATABASE_URL=url, TRIAL_DATABASES=json.dumps(told)).stdout
+    database = {"ENGINE": "tests.django.trial.backend"}
+    assert "no issues" in manage("check", DATABASE_URL=url, TRIAL_DATABASES=json.dumps(database)).stdout
 
 
 @pytest.mark.parametrize("suite", ["Invisible", "InvisibleTransactions", "AskedFor"])
-def test_the_applications_tests_do_not_notice_the_kit(plain: Cluster, suite: str) -> None:
+def test_application_tests_are_unaffected_by_the_kit(plain: Cluster, suite: str) -> None:
     support.sql(
         plain, support.primary_of(plain), "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop"
     )
@@ -95,8 +95,8 @@ def test_dbshell_goes_to_the_primary(plain: Cluster) -> None:
     assert {alias: done.stdout.strip() for alias, done in ends.items()} == {"default": "f", "replica": "t"}
 
 
-def test_a_worker_reads_on_after_it_wrote(plain: Cluster, folder: Path) -> None:
-    """Its tasks are clients of their own; what wrote in the same task reads from the primary or not at all."""
+def test_worker_tasks_read_from_a_standby_after_an_earlier_write(plain: Cluster, folder: Path) -> None:
+    """Each task is a separate client; a task that wrote reads from the primary or not at all."""
     old, standby = support.primary_of(plain), support.standby_of(plain)
     settings = {
         "INSTALLED_APPS": ["django_q", "haop.django", "tests.django.trial"],
@@ -117,5 +117,10 @@ def test_a_worker_reads_on_after_it_wrote(plain: Cluster, folder: Path) -> None:
         (folder / "go").touch()
         done = worker.result()
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert told == {"the one that wrote": {"outage": True}, "celery": standby, "django-q2": standby, "a task": standby}
+    results = json.loads(done.stdout)
+    assert results == {
+        "the one that wrote": {"outage": True},
+        "celery": standby,
+        "django-q2": standby,
+        "a task": standby,
+    }

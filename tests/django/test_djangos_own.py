@@ -16,16 +16,16 @@ from tests import support
 from tests.django.serving import REPOSITORY, urls
 
 KIT, DJANGO = "haop.django.postgresql", "django.db.backends.postgresql"
-# They want a collation of ICU's, which the servers may lack; then they fail with either backend.
-OF_ICU = {
+# These need an ICU collation, which the servers may lack; then they fail with either backend.
+NEED_ICU = {
     f"{name} (migrations.test_operations.OperationTests.{name})"
     for name in ("test_alter_field_pk_fk_db_collation", "test_create_fk_models_to_pk_field_db_collation")
 }
 LABELS = ("multiple_database", "transactions", "sessions_tests", "migrations")
 SETTINGS = """
 import haop.django
-told = haop.django.databases(TEST={{}}, CONN_MAX_AGE=0)["default"] | {{"ENGINE": "{engine}"}}
-DATABASES = {{"default": told, "other": {{**told, "NAME": "other"}}}}
+database = haop.django.databases(TEST={{}}, CONN_MAX_AGE=0)["default"] | {{"ENGINE": "{engine}"}}
+DATABASES = {{"default": database, "other": {{**database, "NAME": "other"}}}}
 SECRET_KEY = "of the tests"
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 USE_TZ = False
@@ -34,7 +34,7 @@ USE_TZ = False
 
 @pytest.fixture(scope="module")
 def source() -> Iterator[Path]:
-    """The tests are in the source distribution alone."""
+    """Django's test suite, which only its source distribution contains."""
     with support.folder() as folder:
         version = f"django=={django.get_version()}"
         argv = ("-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", ":all:", "--dest", str(folder), version)
@@ -47,7 +47,7 @@ def source() -> Iterator[Path]:
 
 
 def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]]:
-    """How many ran, and which of them did not pass."""
+    """The number of tests that ran, and the names of those that failed."""
     name = engine.rpartition(".")[0].replace(".", "_")
     (source / f"{name}.py").write_text(SETTINGS.format(engine=engine))
     environment = {**os.environ, **urls(cluster), "PYTHONPATH": str(REPOSITORY)}
@@ -67,10 +67,10 @@ def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]
 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("engine", [KIT, DJANGO])
-def test_they_pass_as_with_djangos_own_backend(plain: Cluster, source: Path, engine: str) -> None:
+def test_django_test_suite_passes_with_either_backend(plain: Cluster, source: Path, engine: str) -> None:
     support.sql(
         plain, support.primary_of(plain), "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop"
     )
     ran, failed = failures(source, plain, engine)
     assert ran > 1500
-    assert failed <= OF_ICU
+    assert failed <= NEED_ICU

@@ -16,7 +16,7 @@ from tests.django.conftest import make_whole
 from tests.django.load import clients
 from tests.django.serving import Served, served
 
-WAYS: dict[str, dict[str, Any]] = {
+CONNECTION_MODES: dict[str, dict[str, Any]] = {
     "persistent": {},
     "new for each request": {"databases": {"CONN_MAX_AGE": 0}},
     "pool": {"databases": {"pool": {"min_size": 2, "max_size": 12}}},
@@ -30,31 +30,35 @@ def rows(cluster: Cluster) -> set[object]:
     }
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_no_page_fails_when_the_primary_is_killed_and_writes_come_back(shop: Cluster, way: str) -> None:
+@pytest.mark.parametrize("way", CONNECTION_MODES)
+def test_primary_kill_fails_no_read_and_writes_recover(shop: Cluster, way: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
-    with served(shop, threads=10, **WAYS[way]) as site:
+    with served(shop, threads=10, **CONNECTION_MODES[way]) as site:
         with clients(site) as seen:
             begun = time.monotonic()
-            with guard_hold.hold(shop.project, "kill"):  # on a busy machine it might be done before a page asks
+            with guard_hold.hold(
+                shop.project, "kill"
+            ):  # else, on a busy machine, the failover may finish before any request
                 shop.runtime.kill(old)
-                wait_until(lambda: site.said("'default' is unavailable"), deadline=30, waiting_for="a page to notice")
+                wait_until(
+                    lambda: site.log_lines("'default' is unavailable"), deadline=30, waiting_for="a page to notice"
+                )
             seen.await_saved(since=begun)
             seen.await_read_from(new)
         assert seen.failed_reads() == []
-        wait_until(lambda: site.said("'default' is available again"), deadline=20, waiting_for="the log to say so")
+        wait_until(lambda: site.log_lines("'default' is available again"), deadline=20, waiting_for="the log to say so")
     assert {answer.status for _, answer in seen.writes} <= {200, 503}
     for _, answer in seen.writes:
         if answer.status == 503:
             assert answer.headers["Retry-After"] == "2"
             assert answer.json["error"] == "database unavailable"
     assert set(seen.saved()) <= rows(shop)
-    assert len(site.said("'default' is unavailable")) == 1
-    assert len(site.said("'default' is available again")) == 1
+    assert len(site.log_lines("'default' is unavailable")) == 1
+    assert len(site.log_lines("'default' is available again")) == 1
 
 
 @pytest.mark.parametrize("fault", ["stop", "pause"])
-def test_no_page_fails_when_the_primary_is_stopped_or_hangs(shop: Cluster, fault: str) -> None:
+def test_primary_stop_or_hang_fails_no_read(shop: Cluster, fault: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     with served(shop, threads=10) as site:
         with clients(site) as seen:
@@ -67,14 +71,16 @@ def test_no_page_fails_when_the_primary_is_stopped_or_hangs(shop: Cluster, fault
 
 
 @pytest.mark.core
-def test_a_failback_moves_writes_and_reports_without_a_restart(shop: Cluster) -> None:
+def test_switchover_and_failback_need_no_application_restart(shop: Cluster) -> None:
     """The standby that was the primary serves reports again within seconds, though connections are kept."""
     old, new = support.primary_of(shop), support.standby_of(shop)
     with served(shop, threads=10) as site:
         with clients(site) as seen:
             for to, other in ((new, old), (old, new)):
                 begun = time.monotonic()
-                with guard_hold.hold(shop.project, "switchover"):  # else the guard, too, replaces what has stopped
+                with guard_hold.hold(
+                    shop.project, "switchover"
+                ):  # else the guard would also replace the stopped primary
                     switchover.execute(shop, switchover.plan(shop, to), support.Quiet(), lambda *_: None)
                 seen.await_saved(since=begun)
                 seen.await_read_from(to)
@@ -92,7 +98,7 @@ def await_reports_from(site: Served, node: str) -> None:
 
 
 @pytest.mark.core
-def test_a_read_that_is_under_way_when_its_server_dies_is_asked_once_more(shop: Cluster) -> None:
+def test_running_read_is_retried_when_its_server_dies(shop: Cluster) -> None:
     from concurrent.futures import ThreadPoolExecutor
 
     old, new = support.primary_of(shop), support.standby_of(shop)
@@ -107,8 +113,8 @@ def test_a_read_that_is_under_way_when_its_server_dies_is_asked_once_more(shop: 
     assert (answer.status, answer.json["node"]) == (200, new)
 
 
-def test_a_server_that_hangs_costs_one_wait_and_not_one_a_request(plain: Cluster) -> None:
-    """Nobody replaces it here: the application alone notices."""
+def test_hanging_server_costs_one_timeout_not_one_per_request(plain: Cluster) -> None:
+    """No guard runs here: only the application detects the hang."""
     old, new = support.primary_of(plain), support.standby_of(plain)
     with served(plain, threads=8) as site:
         assert site.browser().get("/").json["node"] == old
@@ -122,14 +128,14 @@ def test_a_server_that_hangs_costs_one_wait_and_not_one_a_request(plain: Cluster
             assert site.browser().post("/add").status == 503
         assert time.monotonic() - begun < first.seconds + 5
         assert site.browser().get("/report").json["node"] == new
-        assert_nobody_waits(site)
+        assert_no_thread_blocks(site)
         plain.runtime.resume(old)
         wait_until(lambda: site.browser().post("/add").status == 200, deadline=30, waiting_for="pages to save again")
         assert site.browser().get("/").json["node"] == old
 
 
-def assert_nobody_waits(site: Served) -> None:
-    """Who asks after a server that hangs, in the background, keeps no other thread from working meanwhile."""
+def assert_no_thread_blocks(site: Served) -> None:
+    """The background probe of a hanging server blocks no other thread."""
     pages = []
     for _ in range(40):
         pages.append(site.browser().get("/api/health/live").seconds)
@@ -141,10 +147,10 @@ def test_a_long_statement_is_no_failure(plain: Cluster) -> None:
     with served(plain) as site:
         answer = site.browser().get("/slow?seconds=5")
         assert answer.status == 200
-        assert site.said("is unavailable") == []
+        assert site.log_lines("is unavailable") == []
 
 
-def test_without_a_standby_the_primary_answers_all(plain: Cluster) -> None:
+def test_reads_fall_back_to_the_primary_without_a_standby(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     with served(plain) as site:
         assert site.browser().get("/report").json["node"] == standby
@@ -158,7 +164,7 @@ def test_without_a_standby_the_primary_answers_all(plain: Cluster) -> None:
         await_reports_from(site, standby)
 
 
-def test_with_nobody_there_pages_say_so_and_come_back_by_themselves(plain: Cluster) -> None:
+def test_total_outage_returns_503_and_recovers(plain: Cluster) -> None:
     with served(plain) as site:
         browser = site.browser()
         assert browser.get("/").status == 200
@@ -177,15 +183,15 @@ def test_with_nobody_there_pages_say_so_and_come_back_by_themselves(plain: Clust
         wait_until(lambda: browser.post("/add").status == 200, deadline=30, waiting_for="pages to save again")
 
 
-def test_failover_switched_off_leaves_reads_with_the_primary(plain: Cluster) -> None:
+def test_database_failover_false_keeps_reads_on_the_primary(plain: Cluster) -> None:
     with served(plain, environment={"DATABASE_FAILOVER": "false"}) as site:
         assert site.browser().get("/").status == 200
         plain.runtime.kill(support.primary_of(plain))
         assert site.browser().get("/").status == 503
-        assert site.browser().get("/report").status == 200, "what asks for the standby has it"
+        assert site.browser().get("/report").status == 200, "explicit standby reads still work"
 
 
-def test_what_another_middleware_could_not_save_is_no_error_page(plain: Cluster) -> None:
+def test_outage_in_another_middleware_returns_503(plain: Cluster) -> None:
     with served(plain) as site:
         assert site.browser().get("/?touch").status == 200
         plain.runtime.kill(support.primary_of(plain))
@@ -193,12 +199,12 @@ def test_what_another_middleware_could_not_save_is_no_error_page(plain: Cluster)
         assert (answer.status, answer.headers["Retry-After"]) == (503, "2")
 
 
-def reached(site: Served, path: str, folder: Path) -> Any:
-    """Ask a page that waits at a place for the test; returns what will be its answer."""
+def start_blocked_request(site: Served, path: str, folder: Path) -> Any:
+    """Request a view that blocks until the test releases it; returns the future of its response."""
     from concurrent.futures import ThreadPoolExecutor
 
     threads = ThreadPoolExecutor()
-    answer = threads.submit(site.browser().ask, "POST", f"{path}?meet={folder}", {"Accept": "application/json"})
+    answer = threads.submit(site.browser().ask, "POST", f"{path}?barrier={folder}", {"Accept": "application/json"})
     wait_until((folder / "reached").exists, deadline=20, waiting_for="the page to get there")
     return answer
 
@@ -206,7 +212,7 @@ def reached(site: Served, path: str, folder: Path) -> Any:
 @pytest.mark.parametrize("fault", ["kill", "stop"])
 def test_a_transaction_never_reads_from_another_server(shop: Cluster, folder: Path, fault: str) -> None:
     with served(shop) as site:
-        answer = reached(site, "/atomic", folder)
+        answer = start_blocked_request(site, "/atomic", folder)
         getattr(shop.runtime, fault)(old := support.primary_of(shop))
         wait_until(
             lambda: any(node.name != old for node in shop.engine.observe().primaries),
@@ -219,9 +225,9 @@ def test_a_transaction_never_reads_from_another_server(shop: Cluster, folder: Pa
     assert "after" not in found.json
 
 
-def test_what_reads_after_its_own_write_never_reads_from_another_server(shop: Cluster, folder: Path) -> None:
+def test_read_after_own_write_never_uses_another_server(shop: Cluster, folder: Path) -> None:
     with served(shop) as site:
-        answer = reached(site, "/write-then-read", folder)
+        answer = start_blocked_request(site, "/write-then-read", folder)
         shop.runtime.kill(support.primary_of(shop))
         (folder / "go").touch()
         found = answer.result()

@@ -1,4 +1,4 @@
-"""The health endpoint: its shape, its deadline, what it tells strangers, and that nothing sent to it breaks it."""
+"""The health endpoint: its schema, its deadline, what anonymous clients see, and malformed requests."""
 
 import http.client
 import json
@@ -84,22 +84,22 @@ CODES = {"healthy": 200, "degraded": 200, "unavailable": 503}
 
 @pytest.fixture(scope="module")
 def open_site(unguarded: Cluster) -> Iterator[Served]:
-    """Everybody may see details."""
+    """A site that shows details to every client."""
     with served(unguarded, settings={"HAOP_HEALTH_DETAILS": True}) as site:
         yield site
 
 
 @pytest.fixture(scope="module")
 def closed_site(unguarded: Cluster) -> Iterator[Served]:
-    """As it is unless somebody is allowed."""
+    """A site with the default: no details."""
     with served(unguarded) as site:
         yield site
 
 
-def test_its_shape_in_every_state(plain: Cluster, open_site: Served, closed_site: Served) -> None:
+def test_health_document_fits_its_schema_in_every_state(plain: Cluster, open_site: Served, closed_site: Served) -> None:
     primary, standby = support.primary_of(plain), support.standby_of(plain)
 
-    def look(expected: str, default: str, replica: str) -> None:
+    def assert_health(expected: str, default: str, replica: str) -> None:
         for site in (open_site, closed_site):
             await_status(site, expected)
             found = site.browser().get("/api/health/")
@@ -109,22 +109,22 @@ def test_its_shape_in_every_state(plain: Cluster, open_site: Served, closed_site
             assert ("details" in found.json) == (site is open_site)
             assert found.headers["Cache-Control"].startswith("max-age=0")
 
-    look("healthy", "connected", "connected")
+    assert_health("healthy", "connected", "connected")
     servers = {server["name"]: server for server in open_site.browser().get("/api/health/").json["details"]["servers"]}
     assert {name: server["role"] for name, server in servers.items()} == {primary: "primary", standby: "standby"}
-    assert servers[standby]["timeline"] is None, "its receiver's, which not everybody sees"
+    assert servers[standby]["timeline"] is None, "needs pg_read_all_stats"
     assert servers[standby]["lag_seconds"] is not None
     plain.runtime.kill(standby)
-    look("degraded", "connected", "disconnected")
+    assert_health("degraded", "connected", "disconnected")
     plain.runtime.kill(primary)
-    look("unavailable", "disconnected", "disconnected")
+    assert_health("unavailable", "disconnected", "disconnected")
     make_whole(plain)
-    look("healthy", "connected", "connected")
+    assert_health("healthy", "connected", "connected")
     plain.runtime.kill(support.primary_of(plain))
-    look("degraded", "disconnected", "connected")
+    assert_health("degraded", "disconnected", "connected")
 
 
-def test_the_timeline_of_a_standby_is_the_one_that_it_follows(plain: Cluster, open_site: Served) -> None:
+def test_standby_timeline_comes_from_the_wal_receiver(plain: Cluster, open_site: Served) -> None:
     """Its control file lags behind a promotion."""
     support.sql(plain, support.primary_of(plain), "GRANT pg_read_all_stats TO shop")
     try:
@@ -142,10 +142,10 @@ def test_the_timeline_of_a_standby_is_the_one_that_it_follows(plain: Cluster, op
         support.sql(plain, support.primary_of(plain), "REVOKE pg_read_all_stats FROM shop")
 
 
-def test_it_answers_within_its_deadline_while_a_server_hangs(plain: Cluster, open_site: Served) -> None:
-    """Many at once, too: they share one look."""
+def test_health_answers_within_its_deadline_while_a_server_hangs(plain: Cluster, open_site: Served) -> None:
+    """Also with concurrent requests: they share one check."""
     plain.runtime.pause(support.primary_of(plain))
-    time.sleep(1.1)  # an answer is good for a second
+    time.sleep(1.1)  # the result is cached for a second
     begun = time.monotonic()
     with ThreadPoolExecutor(20) as threads:
         answers = list(threads.map(lambda _: open_site.browser().get("/api/health/"), range(20)))
@@ -159,24 +159,24 @@ def test_it_answers_within_its_deadline_while_a_server_hangs(plain: Cluster, ope
     assert time.monotonic() - begun < 1.5
 
 
-def test_a_stranger_learns_nothing(plain: Cluster, closed_site: Served) -> None:
+def test_health_hides_details_by_default(plain: Cluster, closed_site: Served) -> None:
     secrets = plain.secrets
     ports = [str(node.port) for node in plain.project.spec.nodes]
     words = ["127.0.0.1", "db1", "db2", "shop", *ports, secrets.database_password, "psycopg", "Traceback"]
     paths = ("", "live", "ready", "metrics", "?details=1", "?debug=true", "metrics?details=1")
 
     def answers() -> list[str]:
-        told = []
+        texts = []
         for path in paths:
             answer = closed_site.browser().get(
                 f"/api/health/{path}", X_Forwarded_For="127.0.0.1", Authorization="Bearer x"
             )
-            told.append(answer.body.decode() + json.dumps(dict(answer.headers)))
-        return told
+            texts.append(answer.body.decode() + json.dumps(dict(answer.headers)))
+        return texts
 
     seen = answers()
     plain.runtime.kill(support.primary_of(plain))
-    time.sleep(1.1)  # an answer is good for a second
+    time.sleep(1.1)  # the result is cached for a second
     seen += answers()
     plain.runtime.kill(support.standby_of(plain) if plain.engine.observe().standbys else "db2")
     time.sleep(1.1)
@@ -186,13 +186,13 @@ def test_a_stranger_learns_nothing(plain: Cluster, closed_site: Served) -> None:
         assert not [text for text in seen if word in text], word
 
 
-def test_no_credential_is_told_to_anybody(plain: Cluster, open_site: Served) -> None:
-    told = open_site.browser().get("/api/health/").body + open_site.browser().get("/api/health/metrics").body
-    assert plain.secrets.database_password.encode() not in told
-    assert b"haop_server_role" in told
+def test_health_details_contain_no_password(plain: Cluster, open_site: Served) -> None:
+    body = open_site.browser().get("/api/health/").body + open_site.browser().get("/api/health/metrics").body
+    assert plain.secrets.database_password.encode() not in body
+    assert b"haop_server_role" in body
 
 
-def test_who_may_see_details_is_the_applications_choice(plain: Cluster) -> None:
+def test_health_details_can_depend_on_the_request(plain: Cluster) -> None:
     with served(plain, settings={"HAOP_HEALTH_DETAILS": "tests.django.trial.views.may_see"}) as site:
         assert "details" not in site.browser().get("/api/health/").json
         assert "details" in site.browser().get("/api/health/", X_Operator="yes").json
@@ -214,7 +214,7 @@ TOKENS = some.text("abcdefghijklmnopqrstuvwxyzABCXYZ0123456789-", min_size=1, ma
     ),
     body=some.binary(max_size=60),
 )
-def test_nothing_that_is_sent_to_it_is_an_error_of_ours(  # noqa: PLR0917 - hypothesis gives them by name
+def test_fuzzed_request_causes_no_500(  # noqa: PLR0917 - hypothesis gives them by name
     closed_site: Served, method: str, path: str, query: str, headers: dict[str, str], body: bytes
 ) -> None:
     """A fuzz of the endpoint: any method, path, header and body; no answer is a 500, and no process ends."""
@@ -236,7 +236,7 @@ def test_nothing_that_is_sent_to_it_is_an_error_of_ours(  # noqa: PLR0917 - hypo
 
 
 def _plain(text: str) -> str:
-    """What can stand in a line of a request."""
+    """The text without the characters that a request line cannot contain."""
     return "".join(c for c in text if c not in "\r\n\t \0")
 
 
@@ -253,7 +253,7 @@ def redis_server(folder: Path) -> Iterator[tuple[str, "subprocess.Popen[bytes]"]
             process.kill()
 
 
-def test_redis_that_is_away_degrades_and_no_more(plain: Cluster, folder: Path) -> None:
+def test_redis_outage_only_degrades_health(plain: Cluster, folder: Path) -> None:
     with redis_server(folder) as (url, process), served(plain, environment={"REDIS_URL": url}) as site:
         browser = site.browser()
         await_status(site, "healthy")

@@ -1,4 +1,4 @@
-"""An outage is told as one, and nothing else is: faults of the application, of its settings, of its middleware."""
+"""Only outages are reported as outages; bugs in the application, its settings or its middleware are not."""
 
 import json
 from collections.abc import Mapping
@@ -39,26 +39,26 @@ STRICT: dict[str, Any] = {
 }
 
 
-@pytest.mark.parametrize("path", ["/closed-cursor", "/write-on-replica", "/write-where-only-reads-go"])
-def test_a_fault_of_the_application_is_an_error_page(plain: Cluster, path: str) -> None:
+@pytest.mark.parametrize("path", ["/closed-cursor", "/write-on-replica", "/write-in-read-only-transaction"])
+def test_application_bug_returns_500(plain: Cluster, path: str) -> None:
     with served(plain) as site:
         assert site.browser().get(path).status == 500
-        assert site.said(f"Internal Server Error: {path}")
+        assert site.log_lines(f"Internal Server Error: {path}")
         assert site.browser().get("/").status == 200
 
 
 @pytest.mark.parametrize("wrong", [{"PASSWORD": "wrong"}, {"NAME": "nonsense"}, {"USER": "nobody"}])
-def test_wrong_settings_are_told_once_and_are_no_outage(plain: Cluster, wrong: Mapping[str, str]) -> None:
+def test_wrong_credentials_are_logged_once_and_are_no_outage(plain: Cluster, wrong: Mapping[str, str]) -> None:
     with served(plain, databases=wrong) as site:
         for _ in range(5):
             assert site.browser().get("/").status == 500
             assert site.browser().get("/api/health/").status == 503
-        assert len(site.said("database 'default' refuses connections: ")) == 1
-        assert len(site.said(" ERROR database 'default' refuses")) == 1
-        assert site.said("is unavailable") == []
+        assert len(site.log_lines("database 'default' refuses connections: ")) == 1
+        assert len(site.log_lines(" ERROR database 'default' refuses")) == 1
+        assert site.log_lines("is unavailable") == []
 
 
-def test_health_is_asked_for_without_a_login_https_or_a_transaction(plain: Cluster) -> None:
+def test_health_probes_bypass_login_https_and_atomic_requests(plain: Cluster) -> None:
     """Else an outage restarts every container of the application."""
     with served(plain, databases={"ATOMIC_REQUESTS": True}, settings=STRICT) as site:
         assert site.browser().get("/").status == 301
@@ -74,7 +74,7 @@ def test_health_is_asked_for_without_a_login_https_or_a_transaction(plain: Clust
         assert "details" not in site.browser().get("/api/health/").json
 
 
-def test_a_page_that_needs_no_primary_knows_that_there_is_none(plain: Cluster) -> None:
+def test_standby_page_reports_read_only_without_a_primary(plain: Cluster) -> None:
     with served(plain) as site:
         standby = support.standby_of(plain)
         assert site.browser().get("/can-save").json == {"node": standby, "read_only": False}
@@ -82,13 +82,13 @@ def test_a_page_that_needs_no_primary_knows_that_there_is_none(plain: Cluster) -
         assert site.browser().get("/can-save").json == {"node": standby, "read_only": True}
 
 
-def test_a_write_that_no_primary_could_place_is_missed_and_not_forgotten(plain: Cluster, folder: Path) -> None:
-    """The primary dies between the commit and the question how far that went."""
+def test_write_with_unknown_lsn_marks_reads_stale(plain: Cluster, folder: Path) -> None:
+    """The primary dies between the commit and the query for its WAL position."""
     old, standby = support.primary_of(plain), support.standby_of(plain)
     with served(plain) as site:
         writer = site.browser()
         with replay_paused(plain, standby), ThreadPoolExecutor() as threads:
-            answer = threads.submit(writer.post, f"/save-and-meet?meet={folder}")
+            answer = threads.submit(writer.post, f"/save-and-wait?barrier={folder}")
             wait_until((folder / "reached").exists, deadline=20, waiting_for="the page to get there")
             plain.runtime.kill(old)
             (folder / "go").touch()
@@ -96,7 +96,7 @@ def test_a_write_that_no_primary_could_place_is_missed_and_not_forgotten(plain: 
             assert saved.status == 200
             seen = writer.get("/").json
             assert (seen["node"], seen["stale"]) == (standby, True)
-            assert site.browser().get("/").json["stale"] is False, "who wrote nothing misses nothing"
+            assert site.browser().get("/").json["stale"] is False, "a client without writes is never stale"
         make_whole(plain)
         assert writer.get("/report").json["last"] >= saved.json["id"]
 
@@ -104,12 +104,12 @@ def test_a_write_that_no_primary_could_place_is_missed_and_not_forgotten(plain: 
 @pytest.mark.parametrize(
     ("method", "page"), [("GET", "write-then-read"), ("POST", "save-twice"), ("POST", "call-and-save")]
 )
-def test_what_may_have_been_written_before_the_outage_is_not_called_unsaved(
+def test_possible_write_before_an_outage_has_unknown_outcome(
     plain: Cluster, folder: Path, method: str, page: str
 ) -> None:
-    """By a page that is only looked at, by an earlier write, by a function that somebody's own SQL calls."""
+    """The write is that of a GET request, an earlier one of the request, or a function called in raw SQL."""
     with served(plain) as site, ThreadPoolExecutor() as threads:
-        asked = threads.submit(site.browser().ask, method, f"/{page}?meet={folder}", {"Accept": "application/json"})
+        asked = threads.submit(site.browser().ask, method, f"/{page}?barrier={folder}", {"Accept": "application/json"})
         wait_until((folder / "reached").exists, deadline=20, waiting_for="the page to get there")
         support.crash(plain)
         (folder / "go").touch()
@@ -117,7 +117,7 @@ def test_what_may_have_been_written_before_the_outage_is_not_called_unsaved(
     assert (answer.status, answer.json["outcome"]) == (503, "unknown")
 
 
-def test_nobody_is_logged_out_by_a_standby_that_is_behind(plain: Cluster) -> None:
+def test_lagging_standby_does_not_log_users_out(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     settings = json.dumps(SESSIONS)
     done = python(
@@ -136,8 +136,8 @@ def test_nobody_is_logged_out_by_a_standby_that_is_behind(plain: Cluster) -> Non
         assert guest.get("/visit").json["name"] == "ana"
 
 
-def test_under_asgi_connections_end_with_their_requests(plain: Cluster) -> None:
-    """As many as there are clients at once, and not as many as there were requests."""
+def test_asgi_closes_connections_after_each_request(plain: Cluster) -> None:
+    """The number of connections follows the concurrent clients, not the total of requests."""
     everywhere = ("db1", "db2")
     primary = support.primary_of(plain)
     support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT 20")
@@ -151,8 +151,8 @@ def test_under_asgi_connections_end_with_their_requests(plain: Cluster) -> None:
         support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT -1")
 
 
-def test_a_read_that_its_standby_ends_as_well_is_asked_once_more(plain: Cluster) -> None:
-    """As a promotion does with what holds replay up."""
+def test_read_terminated_on_the_standby_is_retried(plain: Cluster) -> None:
+    """A promotion terminates queries that block replay in the same way."""
     standby = support.standby_of(plain)
     with served(plain) as site, ThreadPoolExecutor() as threads:
         assert site.browser().get("/").status == 200
@@ -164,7 +164,7 @@ def test_a_read_that_its_standby_ends_as_well_is_asked_once_more(plain: Cluster)
         assert slow.result().status == 200
 
 
-def test_who_takes_over_is_not_filled_with_connections_for_reads(shop: Cluster) -> None:
+def test_promoted_standby_gets_no_duplicate_read_connections(shop: Cluster) -> None:
     """A thread that read there while there was no primary needs no second connection to it now."""
     standby = support.standby_of(shop)
     count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'shop'"
@@ -175,14 +175,14 @@ def test_who_takes_over_is_not_filled_with_connections_for_reads(shop: Cluster) 
         wait_until(lambda: site.browser().post("/save").status == 200, deadline=60, waiting_for="a write to be saved")
 
         def one_is_left() -> bool:
-            """One that read there after the promotion is kept for ten seconds, and ends with the next request."""
+            """A read connection opened after the promotion is kept for ten seconds, and closed by the next request."""
             assert site.browser().get("/list").status == 200
             return support.sql(shop, standby, count) == [(1,)]
 
         wait_until(one_is_left, deadline=60, pause=0.5, waiting_for="one connection to be left")
 
 
-def test_who_waits_for_a_pool_hears_that_its_server_is_gone(plain: Cluster) -> None:
+def test_pool_waiters_are_woken_when_the_server_dies(plain: Cluster) -> None:
     patient: dict[str, Any] = {"pool": {"min_size": 1, "max_size": 2, "timeout": 60}}
     with served(plain, threads=12, databases=patient) as site, ThreadPoolExecutor(12) as threads:
         assert site.browser().get("/").status == 200

@@ -22,8 +22,8 @@ _NUMBERS = itertools.count(1)
 
 
 @dataclass
-class Seen:
-    """Pages that were not answered as they should, how many were, and the names that were saved."""
+class Tally:
+    """The unexpected responses, the number of expected ones, and the names that were saved."""
 
     wrong: list[tuple[str, int, bytes]] = field(default_factory=list)
     right: int = 0
@@ -41,9 +41,9 @@ def editor(site: Served, installed: Installed) -> Browser:
 
 
 @contextmanager
-def visited(site: Served, installed: Installed) -> Iterator[Seen]:
-    """Every page by turns, by somebody and by nobody, and the form; each has been asked for when the block ends."""
-    seen, until, what = Seen(), threading.Event(), installed.what
+def visited(site: Served, installed: Installed) -> Iterator[Tally]:
+    """Request every page in turn, logged in and anonymously, and post the form; each at least once."""
+    seen, until, what = Tally(), threading.Event(), installed.what
 
     def read(browser: Browser, paths: tuple[str, ...]) -> None:
         while not until.is_set():
@@ -75,25 +75,25 @@ def visited(site: Served, installed: Installed) -> Iterator[Seen]:
             thread.join()
 
 
-def names_are_saved(seen: Seen, more: int) -> None:
+def await_saved_names(seen: Tally, more: int) -> None:
     wanted = len(seen.saved) + more
     wait_until(lambda: seen.wrong or len(seen.saved) >= wanted, deadline=60, waiting_for="names to be saved")
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("what", [WAGTAIL, OSCAR], ids=lambda what: what.name)
-def test_every_kind_of_page_answers_while_the_primary_is_replaced(shop: Cluster, folder: Path, what: Packaged) -> None:
+def test_wagtail_and_oscar_answer_during_failover(shop: Cluster, folder: Path, what: Packaged) -> None:
     installed = install(what, shop, folder)
     with served(shop, application="shopsite", folder=installed.folder, environment=installed.environment) as site:
-        for path in installed.pages(*what.logged_in, *what.writing):  # the first page of somebody may make their basket
+        for path in installed.pages(*what.logged_in, *what.writing):  # a user's first request may create a basket
             assert editor(site, installed).get(path).status == 200
         for fault in ("kill", "stop", "pause"):
             make_whole(shop)
             with visited(site, installed) as seen:
-                names_are_saved(seen, 1)
+                await_saved_names(seen, 1)
                 getattr(shop.runtime, fault)(support.primary_of(shop))
-                time.sleep(0.5)  # a form that was under way is not one of after
-                names_are_saved(seen, 3)
+                time.sleep(0.5)  # do not count a form that was posted before the fault
+                await_saved_names(seen, 3)
             assert seen.wrong == [], fault
             assert seen.right > len(what.anonymous) + len(what.logged_in)
             kept = support.sql(shop, support.primary_of(shop), f"SELECT name FROM {what.form[1]}", database="shop")

@@ -27,10 +27,10 @@ PAGES = {"items": "/", "low": "/?low=1", "nothing": "/?q=unobtainium", "item": "
 @pytest.fixture(scope="module")
 def demo(guarded: Cluster) -> Iterator[Served]:
     """The application of compose/web, with its inventory."""
-    told = {**os.environ, **urls(guarded), "PYTHONPATH": str(REPOSITORY)}
+    environment = {**os.environ, **urls(guarded), "PYTHONPATH": str(REPOSITORY)}
     for command in (("migrate", "--verbosity", "0"), ("seed",), ("seed",)):
         argv = (sys.executable, "manage.py", *command)
-        done = subprocess.run(argv, cwd=DEMO, env=told, capture_output=True, text=True, check=False)
+        done = subprocess.run(argv, cwd=DEMO, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
     assert "nothing was changed" in done.stdout
     with served(guarded, application="laboratory", folder=DEMO, threads=8) as site:
@@ -55,14 +55,14 @@ def browser(request: pytest.FixtureRequest) -> Iterator[webdriver.Chrome]:
         yield opened
 
 
-def picture(browser: Any, where: Path, name: str) -> None:
+def take_screenshot(browser: Any, where: Path, name: str) -> None:
     file = where / f"{name}-{browser.name_of_size}.png"
     assert browser.save_screenshot(str(file))
     assert file.stat().st_size > 3000, "there is something on it"
 
 
 def fits(browser: Any) -> bool:
-    """No page is wider than its screen, and no card hides what it has no room for."""
+    """Whether the page fits the width of its screen, and no card overflows."""
     return bool(
         browser.execute_script("""
         return [document.documentElement, ...document.querySelectorAll(".card")].every(
@@ -71,7 +71,7 @@ def fits(browser: Any) -> bool:
 
 
 def await_shown(browser: Any) -> None:
-    """A page that asks for what it shows has been answered."""
+    """Wait until a page has loaded its data."""
     wait_until(
         lambda: "loading" not in browser.page_source and "waiting<" not in browser.page_source,
         deadline=20,
@@ -91,13 +91,13 @@ def test_every_page_fits_its_screen_and_makes_no_error(
         browser.get(demo.url + path)
         if name in {"live", "health"}:
             await_shown(browser)
-        picture(browser, screenshots, name)
+        take_screenshot(browser, screenshots, name)
         assert fits(browser), name
         assert browser.find_element(By.TAG_NAME, "h1").text
     assert [line for line in browser.get_log("browser") if line["level"] == "SEVERE"] == []
 
 
-def test_a_form_saves_and_says_so(shop: Cluster, demo: Served, browser: Any, screenshots: Path) -> None:
+def test_form_saves_and_confirms(shop: Cluster, demo: Served, browser: Any, screenshots: Path) -> None:
     browser.get(f"{demo.url}/items/new/")
     for field, value in (("name", f"Zinc {browser.name_of_size}"), ("location", "Shelf Z1"), ("quantity", "3")):
         element = browser.find_element(By.NAME, field)
@@ -115,15 +115,15 @@ def test_a_form_saves_and_says_so(shop: Cluster, demo: Served, browser: Any, scr
     assert not button.is_enabled()
     browser.execute_script("arguments[0].disabled = false; arguments[0].click()", button)  # as from an older page
     await_text(browser, "is out of stock")
-    picture(browser, screenshots, "taken")
+    take_screenshot(browser, screenshots, "taken")
     assert fits(browser)
 
 
-def test_the_figures_of_a_slow_day_fit(demo: Served, browser: Any) -> None:
+def test_large_figures_fit_the_live_page(demo: Served, browser: Any) -> None:
     browser.get(f"{demo.url}/live/")
     browser.execute_script("""
         for (const figures of document.querySelectorAll("[data-figures]")) {
-          const long = figures.cloneNode();  // the page goes on with the one that it knows
+          const long = figures.cloneNode();  // the page keeps updating the original element
           long.textContent = "12345 ms · 1234 of 12345 failed · longest outage 1234.5 s";
           figures.replaceWith(long);
         }""")
@@ -142,7 +142,7 @@ def test_the_live_page_shows_a_failover(shop: Cluster, demo: Served, browser: An
         return int(browser.execute_script("return document.querySelectorAll(arguments[0]).length", shown))
 
     wait_until(lambda: writes() == old and cells("write") > 8, deadline=30, waiting_for=f"{old} to write")
-    picture(browser, screenshots, "live-before")
+    take_screenshot(browser, screenshots, "live-before")
     with guard_hold.hold(shop.project, "pause"):  # else the failover may be over before the page's next write
         shop.runtime.pause(old)
         wait_until(
@@ -150,27 +150,29 @@ def test_the_live_page_shows_a_failover(shop: Cluster, demo: Served, browser: An
             deadline=30,
             waiting_for="the page to show that nothing can be written",
         )
-        picture(browser, screenshots, "live-during")
+        take_screenshot(browser, screenshots, "live-during")
         assert fits(browser)
     wait_until(lambda: writes() == new, deadline=60, waiting_for=f"{new} to write")
     wait_until(lambda: cells("write") > 12, deadline=30, waiting_for="the page to show it")
-    picture(browser, screenshots, "live-after")
+    take_screenshot(browser, screenshots, "live-after")
     assert not browser.find_elements(By.CSS_SELECTOR, "[data-lane=read] .strip i.gone"), "no read failed"
     browser.get(demo.url)
     assert browser.find_element(By.TAG_NAME, "h1").text == "Items"
 
 
-def test_pages_say_that_nothing_can_be_saved(plain: Cluster, browser: Any, screenshots: Path) -> None:
-    """Without a guard it stays so: long enough to look."""
-    told = {**os.environ, **urls(plain), "PYTHONPATH": str(REPOSITORY)}
+def test_pages_show_read_only_notice_without_a_primary(plain: Cluster, browser: Any, screenshots: Path) -> None:
+    """Without a guard there is no failover, so the state lasts long enough to check."""
+    environment = {**os.environ, **urls(plain), "PYTHONPATH": str(REPOSITORY)}
     for command in (("migrate", "--verbosity", "0"), ("seed",)):
-        subprocess.run((sys.executable, "manage.py", *command), cwd=DEMO, env=told, capture_output=True, check=True)
+        subprocess.run(
+            (sys.executable, "manage.py", *command), cwd=DEMO, env=environment, capture_output=True, check=True
+        )
     with served(plain, application="laboratory", folder=DEMO) as site:
         browser.get(site.url)
         plain.runtime.kill(support.primary_of(plain))
         for name, path in (("items", "/"), ("item", "/items/1/"), ("edit", "/items/1/edit/")):
             browser.get(site.url + path)
-            picture(browser, screenshots, f"read-only-{name}")
+            take_screenshot(browser, screenshots, f"read-only-{name}")
             assert "cannot be saved" in browser.find_element(By.CSS_SELECTOR, ".note.warn").text
             buttons = browser.find_elements(By.CSS_SELECTOR, "form[method=post] button.primary")
             assert all(not button.is_enabled() for button in buttons)

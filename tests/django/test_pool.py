@@ -1,4 +1,4 @@
-"""The kit closes Django's pool when its route goes down: no request may be left waiting, wherever it is just then."""
+"""The kit closes Django's pool when its route goes down: no request is left waiting, at any point."""
 
 import json
 import os

@@ -36,21 +36,21 @@ query_wait_timeout = 2
 
 @contextmanager
 def pooler(cluster: Cluster, node: str, folder: Path) -> Iterator[int]:
-    """Its port."""
+    """Run PgBouncer in front of that node; yields its port."""
     if not (program := shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")):
         (pytest.fail if "pgbouncer" in REQUIRED else pytest.skip)("pgbouncer is not on this machine")
     spec, port = cluster.project.spec, support.free_ports(1)
     folder.mkdir()
     (folder / "users").write_text(f'"{spec.owner}" "{cluster.secrets.database_password}"\n')
-    told = CONFIGURATION.format(
+    configuration = CONFIGURATION.format(
         database=spec.database, server=cluster.runtime.endpoint(node).port, port=port, folder=folder
     )
-    (folder / "pgbouncer.ini").write_text(told)
-    as_somebody = () if os.geteuid() else ("-u", "nobody")  # root it refuses to be
-    if as_somebody:
+    (folder / "pgbouncer.ini").write_text(configuration)
+    user_option = () if os.geteuid() else ("-u", "nobody")  # PgBouncer refuses to run as root
+    if user_option:
         for path in (folder, *folder.iterdir()):
             os.chown(path, pwd.getpwnam("nobody").pw_uid, -1)
-    with subprocess.Popen((program, *as_somebody, str(folder / "pgbouncer.ini")), stdin=subprocess.DEVNULL) as process:
+    with subprocess.Popen((program, *user_option, str(folder / "pgbouncer.ini")), stdin=subprocess.DEVNULL) as process:
         try:
             yield port
         finally:
@@ -58,7 +58,7 @@ def pooler(cluster: Cluster, node: str, folder: Path) -> Iterator[int]:
 
 
 def test_an_application_works_through_a_pooler(plain: Cluster, folder: Path) -> None:
-    """Whose server is away says so in a way of its own; and no cursor outlives its transaction."""
+    """PgBouncer reports a dead server with its own SQLSTATE; and no cursor outlives its transaction."""
     folder.chmod(0o755)
     primary, password = support.primary_of(plain), quote(plain.secrets.database_password, safe="")
     with pooler(plain, primary, folder / "pooler") as port:

@@ -1,4 +1,4 @@
-"""Who may read where: a client's own writes, transactions, pinned connections, Django's own tests."""
+"""Read routing: read-your-writes, transactions, read-only connections, and Django's test runner."""
 
 import os
 import re
@@ -27,7 +27,7 @@ def replay_paused(cluster: Cluster, standby: str) -> Iterator[None]:
 
 
 @pytest.mark.core
-def test_reads_and_writes_find_their_servers(plain: Cluster) -> None:
+def test_reads_and_writes_are_routed_by_role(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     for asgi in (False, True):
         with served(plain, asgi=asgi) as site:
@@ -40,14 +40,14 @@ def test_reads_and_writes_find_their_servers(plain: Cluster) -> None:
             assert found == {"with": standby, "atomic": old, "queryset": standby, "plain": old}
             assert browser.post("/add").status == 200
             assert browser.post("/add-atomic").status == 200
-            assert browser.get("/async-queryset").status == 200, "of who has written, too"
+            assert browser.get("/async-queryset").status == 200, "also for a client that has written"
     with served(plain, settings={"HAOP_REPLICA_APPS": ["trial"]}) as site:
         assert site.browser().get("/").json["node"] == standby, "the setting for whole apps"
 
 
 @pytest.mark.core
 def test_a_client_reads_its_own_writes(plain: Cluster) -> None:
-    """The standby replays nothing for a while: who wrote reads from the primary, everybody else from the standby."""
+    """While replay is paused, the writer reads from the primary, and other clients from the standby."""
     old, standby = support.primary_of(plain), support.standby_of(plain)
     with served(plain) as site:
         writer, other = site.browser(), site.browser()
@@ -69,8 +69,8 @@ def test_a_client_reads_its_own_writes(plain: Cluster) -> None:
         assert "haop_written" not in writer.cookies
 
 
-def test_of_several_standbys_one_speaks_for_itself_alone(plain: Cluster) -> None:
-    """What it has another may lack, to which the next request may lead."""
+def test_write_cookie_is_kept_with_several_standbys(plain: Cluster) -> None:
+    """The next request may reach another standby, which may lack the write."""
     url = re.sub(r"(:\d+)/", r"\1,127.0.0.1:1/", urls(plain)["DATABASE_URL"])
     with served(plain, environment={"DATABASE_URL": url}) as site:
         writer = site.browser()
@@ -83,7 +83,7 @@ def test_of_several_standbys_one_speaks_for_itself_alone(plain: Cluster) -> None
         assert "haop_written" in writer.cookies
 
 
-def test_a_forged_token_is_not_believed(plain: Cluster) -> None:
+def test_forged_write_cookie_is_ignored(plain: Cluster) -> None:
     with served(plain) as site:
         browser = site.browser()
         for value in ("FFFFFFFF/0", "FFFFFFFF/0:1abc:xyz", "%27%20OR%201", "", "x" * 3000):
@@ -92,7 +92,7 @@ def test_a_forged_token_is_not_believed(plain: Cluster) -> None:
             assert (answer.status, answer.json["node"]) == (200, support.standby_of(plain))
 
 
-def test_reads_without_a_primary_say_that_they_may_be_behind(plain: Cluster) -> None:
+def test_reads_without_a_primary_are_marked_stale(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     with served(plain) as site:
         writer = site.browser()
@@ -101,11 +101,11 @@ def test_reads_without_a_primary_say_that_they_may_be_behind(plain: Cluster) -> 
             plain.runtime.kill(old)
             answer = writer.get("/").json
             assert (answer["node"], answer["read_only"], answer["stale"]) == (standby, True, True)
-            assert site.browser().get("/").json["stale"] is False, "who wrote nothing misses nothing of its own"
+            assert site.browser().get("/").json["stale"] is False, "a client without writes is never stale"
 
 
-def test_a_connection_that_answers_read_only_is_replaced_and_the_write_sent_again(plain: Cluster) -> None:
-    """As a pooler in between, or a node that was demoted, would answer: SQLSTATE 25006."""
+def test_read_only_connection_is_replaced_and_the_write_retried(plain: Cluster) -> None:
+    """A pooler or a demoted node would answer in the same way: SQLSTATE 25006."""
     with served(plain, threads=1) as site:
         pinned = site.browser().get("/pin").json["default"]
         added = site.browser().post("/add")
@@ -117,7 +117,7 @@ def test_a_connection_that_answers_read_only_is_replaced_and_the_write_sent_agai
         assert site.browser().post("/add-atomic").status == 200, "and its connection is not used again"
 
 
-def test_connections_that_an_operator_ends_are_replaced_unnoticed(plain: Cluster) -> None:
+def test_terminated_connections_are_replaced_transparently(plain: Cluster) -> None:
     """SQLSTATE 57P01 waits on an idle connection: nothing has been sent, so that writes are safe, too."""
     end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'shop'"
     with served(plain, threads=2) as site:
@@ -127,18 +127,18 @@ def test_connections_that_an_operator_ends_are_replaced_unnoticed(plain: Cluster
                 support.sql(plain, node, end)
             assert site.browser().post("/add").status == 200
             assert site.browser().get("/report").status == 200
-        assert site.said("is unavailable") == []
+        assert site.log_lines("is unavailable") == []
 
 
-def test_the_primary_full_of_clients_is_no_outage(plain: Cluster) -> None:
-    """Too many connections are the application's own making: that is told as an error, and the breaker stays closed."""
+def test_too_many_connections_is_no_outage(plain: Cluster) -> None:
+    """The application causes this itself: it is logged as an error, and the circuit breaker stays closed."""
     primary = support.primary_of(plain)
     support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT 0")
     try:
         with served(plain) as site:
             assert site.browser().get("/", Accept="application/json").status == 500
-            assert site.said("'default' refuses connections")
-            assert site.said("'default' is unavailable") == []
+            assert site.log_lines("'default' refuses connections")
+            assert site.log_lines("'default' is unavailable") == []
             support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT -1")
             assert site.browser().post("/add").status == 200
     finally:
@@ -146,13 +146,15 @@ def test_the_primary_full_of_clients_is_no_outage(plain: Cluster) -> None:
 
 
 @pytest.mark.parametrize("suite", ["Cases", "Transactions"])
-def test_the_applications_own_tests_run(plain: Cluster, suite: str) -> None:
+def test_django_test_runner_mirrors_the_replica(plain: Cluster, suite: str) -> None:
     """Django's test runner: one database is made, the replica is its mirror, what is written is read there at once."""
     support.sql(
         plain, support.primary_of(plain), "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop"
     )
     argv = (sys.executable, "-W", "error", "-m", "django", "test", f"tests.django.trial.suite.{suite}", "--noinput")
-    told = {**os.environ, **urls(plain), "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
-    done = subprocess.run(argv, cwd=REPOSITORY, env=told, capture_output=True, text=True, timeout=120, check=False)
+    environment = {**os.environ, **urls(plain), "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
+    done = subprocess.run(
+        argv, cwd=REPOSITORY, env=environment, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0, done.stderr
     assert "OK" in done.stderr

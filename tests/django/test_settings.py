@@ -1,4 +1,4 @@
-"""`databases()` and the system checks: what they accept, and what they say of the rest. No server runs."""
+"""`databases()` and the system checks: valid settings, and the messages for invalid ones. No server runs."""
 
 import json
 import os
@@ -22,37 +22,37 @@ READ_URL = "postgresql://shop:s%40cret@db3:5432/shop?target_session_attrs=prefer
 
 
 @pytest.fixture(autouse=True)
-def _bare(monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
+def _clean_environment(monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
     for name in ("DATABASE_URL", "DATABASE_READ_URL"):
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(f"{name}_FILE", raising=False)
     monkeypatch.chdir(folder)
 
 
-def test_one_url_is_enough(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_url_configures_both_aliases(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DATABASE_URL", URL)
     found = databases()
     for alias in ("default", "replica"):
-        told = found[alias]
-        assert (told["HOST"], told["PORT"]) == ("db1,db2", "5432,5433")
-        assert (told["NAME"], told["USER"], told["PASSWORD"]) == ("shop", "shop", "s@cret")
-        assert told["OPTIONS"]["sslmode"] == "verify-full"
-        assert told["OPTIONS"]["connect_timeout"] == 2
-        assert told["OPTIONS"]["tcp_user_timeout"] == 10_000
-        assert told["CONN_MAX_AGE"] == 60
+        database = found[alias]
+        assert (database["HOST"], database["PORT"]) == ("db1,db2", "5432,5433")
+        assert (database["NAME"], database["USER"], database["PASSWORD"]) == ("shop", "shop", "s@cret")
+        assert database["OPTIONS"]["sslmode"] == "verify-full"
+        assert database["OPTIONS"]["connect_timeout"] == 2
+        assert database["OPTIONS"]["tcp_user_timeout"] == 10_000
+        assert database["CONN_MAX_AGE"] == 60
     assert found["default"]["OPTIONS"]["target_session_attrs"] == "read-write"
     assert found["replica"]["OPTIONS"]["target_session_attrs"] == "prefer-standby"
     assert found["replica"]["TEST"] == {"MIRROR": "default"}
 
 
-def test_the_password_may_come_beside_the_url(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_can_come_from_database_password(monkeypatch: pytest.MonkeyPatch) -> None:
     """`haop dsn` prints a URL without it."""
     monkeypatch.setenv("DATABASE_URL", URL.replace(":s%40cret", ""))
     monkeypatch.setenv("DATABASE_PASSWORD", "beside")
     assert databases()["default"]["PASSWORD"] == "beside"
 
 
-def test_files_come_before_variables(monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
+def test_url_files_take_precedence_over_variables(monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
     (folder / "url").write_text(f"{URL}\n")
     (folder / "read_url").write_text(READ_URL)
     monkeypatch.setenv("DATABASE_URL", "postgresql://nobody@nowhere/nothing")
@@ -65,7 +65,7 @@ def test_files_come_before_variables(monkeypatch: pytest.MonkeyPatch, folder: Pa
     assert found["default"]["OPTIONS"]["application_name"] == "lab"
 
 
-def test_a_project_of_haop_says_it_all(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_settings_are_read_from_a_haop_project(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     wishes = InitOptions(
         name="shop", nodes=3, postgres=None, durability="async", database="lab", runtime="local", first_port=7000
     )
@@ -73,10 +73,10 @@ def test_a_project_of_haop_says_it_all(folder: Path, monkeypatch: pytest.MonkeyP
     (below := folder / "shop" / "web").mkdir()
     monkeypatch.chdir(below)
     for found in (databases(), databases(folder / "shop")):
-        told = found["default"]
-        assert (told["HOST"], told["PORT"]) == ("127.0.0.1,127.0.0.1,127.0.0.1", "7000,7001,7002")
-        assert (told["NAME"], told["USER"]) == ("lab", "lab")
-        assert told["PASSWORD"] == project.secrets().database_password
+        database = found["default"]
+        assert (database["HOST"], database["PORT"]) == ("127.0.0.1,127.0.0.1,127.0.0.1", "7000,7001,7002")
+        assert (database["NAME"], database["USER"]) == ("lab", "lab")
+        assert database["PASSWORD"] == project.secrets().database_password
 
 
 @pytest.mark.parametrize(
@@ -91,16 +91,16 @@ def test_a_project_of_haop_says_it_all(folder: Path, monkeypatch: pytest.MonkeyP
         ({"DATABASE_URL": "mysql://shop:s3cret@db1/x"}, "DATABASE_URL is not a valid connection URI"),
     ],
 )
-def test_what_is_wrong_is_said_in_a_line(
+def test_invalid_url_gives_a_one_line_error_without_the_password(
     monkeypatch: pytest.MonkeyPatch, environment: Mapping[str, str], expected: str
 ) -> None:
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    with pytest.raises(ImproperlyConfigured) as told:
+    with pytest.raises(ImproperlyConfigured) as raised:
         databases()
-    assert expected in str(told.value)
-    assert "s3cret" not in str(told.value)
-    assert "\n" not in str(told.value)
+    assert expected in str(raised.value)
+    assert "s3cret" not in str(raised.value)
+    assert "\n" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -114,11 +114,11 @@ def test_a_broken_project_names_its_file(folder: Path, text: str, expected: str)
 
 
 def check(environment: Mapping[str, Any], *arguments: str) -> str:
-    """What `manage.py check` says of the trial project."""
-    told = {**os.environ, "DATABASE_URL": URL, "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
-    told |= {key: json.dumps(value) for key, value in environment.items()}
+    """The output of `manage.py check` for the trial project."""
+    variables = {**os.environ, "DATABASE_URL": URL, "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
+    variables |= {key: json.dumps(value) for key, value in environment.items()}
     argv = (sys.executable, "-W", "error", "-m", "django", "check", *arguments)
-    done = subprocess.run(argv, cwd=REPOSITORY, env=told, capture_output=True, text=True, check=False)
+    done = subprocess.run(argv, cwd=REPOSITORY, env=variables, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr
 
 
@@ -144,11 +144,11 @@ POOLER: Mapping[str, Any] = {**ONE_HOST, "OPTIONS": {"target_session_attrs": "an
          "haop.E001"),
     ],
 )  # fmt: skip
-def test_the_checks_name_what_is_missing_or_contradictory(environment: Mapping[str, Any], expected: str) -> None:
+def test_system_checks_report_missing_or_contradictory_settings(environment: Mapping[str, Any], expected: str) -> None:
     assert expected in check(environment)
 
 
-def test_the_check_connects_where_it_is_told_to() -> None:
-    nobody = {"TRIAL_DATABASES": {"HOST": "127.0.0.1,127.0.0.1", "PORT": "1,2"}}
-    assert "no issues" in check(nobody)
-    assert "haop.E004" in check(nobody, "--database", "default")
+def test_system_check_connects_only_with_the_database_option() -> None:
+    unreachable = {"TRIAL_DATABASES": {"HOST": "127.0.0.1,127.0.0.1", "PORT": "1,2"}}
+    assert "no issues" in check(unreachable)
+    assert "haop.E004" in check(unreachable, "--database", "default")

@@ -1,1 +1,1 @@
-"""Backups of real clusters, and restores of them."""
+"""Compatibility with released versions: public names, JSON keys, and their clusters."""

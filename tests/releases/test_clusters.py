@@ -1,4 +1,4 @@
-"""What a release has made and left running, this checkout operates and restores."""
+"""This checkout operates and restores clusters that a release has created."""
 
 import json
 import shutil
@@ -61,12 +61,12 @@ def healthy_primary(project: Path, *command: str, old_guard: bool = False) -> st
     return status["primary"]
 
 
-def as_much_of(new, old):
+def without_new_keys(new, old):
     """`new` without the keys that `old` lacks."""
     if isinstance(new, dict) and isinstance(old, dict):
-        return {key: as_much_of(new[key], old[key]) for key in old if key in new}
+        return {key: without_new_keys(new[key], old[key]) for key in old if key in new}
     if isinstance(new, list) and isinstance(old, list) and len(new) == len(old):
-        return [*map(as_much_of, new, old)]
+        return [*map(without_new_keys, new, old)]
     return new
 
 
@@ -85,9 +85,9 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         (ledger,) = TODAY.json(project, "check", "--contents")["tables"]
         assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
         own = [event for event in events(TODAY, project) if event["actor"] != "patroni"]
-        assert as_much_of(own[: len(trail)], trail) == trail
-        assert as_much_of(TODAY.json(project, "drill", "history"), history) == history
-        assert as_much_of(TODAY.json(project, "drill", "show", report["id"]), report) == report
+        assert without_new_keys(own[: len(trail)], trail) == trail
+        assert without_new_keys(TODAY.json(project, "drill", "history"), history) == history
+        assert without_new_keys(TODAY.json(project, "drill", "show", report["id"]), report) == report
         assert report["id"] in TODAY.run(project, "drill", "history").out
         if commit != FIRST and runtime != "hosts":
             assert [each["name"] for each in TODAY.json(project, "backup", "list")["restore_points"]] == ["twenty"]
@@ -136,7 +136,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
+def test_cluster_is_restored_from_the_offsite_store_alone(runtime):
     host = "127.0.0.1"
     if runtime == "compose":
         host = next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
@@ -165,7 +165,7 @@ def test_the_offsite_store_alone_brings_a_cluster_back(runtime):
         assert rows(project) == [*range(1, 11)]
 
 
-def test_a_store_that_a_released_rehearsal_has_written_to_gives_production_back():
+def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
 

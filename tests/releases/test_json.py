@@ -1,4 +1,4 @@
-"""No key of a JSON document goes. The documents come from a real cluster."""
+"""No key of a JSON document is removed. The documents come from a real cluster."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""No public name goes: commands, flags, exit codes, keys, finding codes, events, metrics, the Django kit."""
+"""No public name is removed: commands, flags, exit codes, keys, finding codes, events, metrics, the Django kit."""
 
 import json
 import re
@@ -43,7 +43,7 @@ def test_the_bill_of_materials_names_this_version():
     assert json.loads((CHECKOUT / "sbom.cdx.json").read_text())["metadata"]["component"]["version"] == __version__
 
 
-def test_a_setting_gives_events_their_former_names(folder, haop):
+def test_former_event_names_setting_renames_events(folder, haop):
     (folder / "haop.toml").write_text("""
         cluster = {name = "shop", postgres = 17}
         database = {name = "shop", owner = "shop"}

@@ -44,7 +44,7 @@ def keys(value, path: str = "") -> Iterator[str]:
 
 
 class Tour:
-    """What one version has printed so far."""
+    """Runs the commands of one version, and collects the JSON keys that they print."""
 
     def __init__(self, version: Version, project: Path) -> None:
         self.version, self.project, self.found = version, project, set()
@@ -59,7 +59,7 @@ class Tour:
         self.found |= {f"{command}: {key}" for document in documents for key in keys(document)}
         return documents[-1]
 
-    def look(self) -> None:
+    def read_only_commands(self) -> None:
         """The commands that change nothing, on a healthy cluster."""
         self.run("psql", "-c", "CREATE TABLE fruit AS SELECT 'pear' AS name")
         if self.version.name != FIRST:
@@ -78,7 +78,7 @@ class Tour:
             self.found |= {f"haop.django.urls {route}: {key}" for key in keys(document)}
 
     def move(self) -> None:
-        """The primary moves, by plan and in a drill."""
+        """Change the primary, by a switchover and in a drill."""
         self.visit("switchover --dry-run")
         self.visit("switchover", "--yes")
         self.visit("drill failover", "--yes")
@@ -87,7 +87,7 @@ class Tour:
         self.visit("events")
 
     def repair(self) -> None:
-        """A failover and its repair by hand."""
+        """A manual failover, rejoin and rebuild."""
         self.run("guard stop", "--yes")
         old = self.visit("status", code=3)["primary"]
         Cluster.of(load(self.project)).runtime.kill(old)
@@ -146,13 +146,13 @@ class Tour:
 
 
 def json_keys(version: Version, runtime: str) -> set[str]:
-    """Processes print most documents; the other runtimes add those that only they have, or have with more keys."""
+    """The local runtime prints most documents; the others add those that only they have, or have with more keys."""
     with project_of(version, runtime) as project:
         tour = Tour(version, project)
         if version.name != FIRST:  # a harmless finding, so that no list of findings is empty
             append(project / "haop.toml", '[drills]\nevery = "1ms"')
         start(version, project)
-        tour.look()
+        tour.read_only_commands()
         tour.visit("up", code=usual_code(project))
         tour.move()
         if runtime == "local":

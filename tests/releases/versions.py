@@ -113,9 +113,9 @@ def usual_code(project: Path) -> int:
 
 @contextmanager
 def project_of(version: Version, runtime: str) -> Iterator[Path]:
-    """A project that this version has made, with backups if it can take them; nothing of it runs afterwards."""
+    """A project that this version has created, with backups if it supports them; stopped afterwards."""
     with support.folder() as folder:
-        # Names of containers are the whole machine's.
+        # Container names are global to the machine.
         name = "shop-" + re.sub("[^a-z0-9]", "", folder.name.removeprefix("haop-test-"))
         postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.available()[0]
         port = support.free_ports(2, 11000, 500) if runtime == "hosts" else support.free_ports(2)

@@ -1,1 +1,1 @@
-"""Which tests a run takes: the tiers of tests/README.md. Begin with `plugin.py`."""
+"""Test selection: the tiers of tests/README.md. Begin with `plugin.py`."""

@@ -14,7 +14,7 @@ from tests.tiers import journal
 from tests.tiers.groups import group
 
 FILE = Path(__file__).with_name("durations.json")
-# Of a group that was never measured, by a word of its name.
+# For a group that was never measured, by a word of its name.
 _UNKNOWN_SECONDS = {"hosts": 60, "compose": 30, "": 15}
 _SHARED = "(shared fixtures)"
 
@@ -24,13 +24,13 @@ class Durations:
     groups: dict  # for each group, the seconds of each case, and of what its cases share
 
     def of_case(self, case):
-        """A case that was never measured counts as much as is usual in its group."""
+        """The seconds of a case; for one that was never measured, the median of its group."""
         known = {name: seconds for name, seconds in self.groups.get(group(case), {}).items() if name != _SHARED}
         usual = next(seconds for word, seconds in _UNKNOWN_SECONDS.items() if word in group(case))
         return known.get(_name(case)) or (statistics.median(known.values()) if known else usual)
 
     def of_fixtures(self, case):
-        """What the first case of a group costs beyond itself."""
+        """The seconds of the shared fixtures, which the first case of a group pays."""
         return self.groups.get(group(case), {}).get(_SHARED, 0)
 
 

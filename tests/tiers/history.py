@@ -1,4 +1,4 @@
-"""What git says about the checkout. Without git, as in an unpacked archive, the history is empty."""
+"""The git history of the checkout. Without git, as in an unpacked archive, the history is empty."""
 
 import hashlib
 import subprocess
@@ -17,7 +17,7 @@ def commits(root):
 
 
 def fingerprint(root):
-    """Changes with the code, committed or not."""
+    """A hash that changes with the code, committed or not."""
     return hashlib.sha256((_git(root, "rev-parse", "HEAD") + _git(root, "diff", "HEAD")).encode()).hexdigest()[:12]
 
 

@@ -1,4 +1,4 @@
-"""The results of a long run, a line for each case, so that the next run goes on where this one ended."""
+"""The results of a long run, a line for each case, so that the next run can resume it."""
 
 import json
 from collections import defaultdict

@@ -1,4 +1,4 @@
-"""What `haop adopt` decides of what it finds."""
+"""The decisions of `haop adopt` about an existing container and its server."""
 
 from dataclasses import replace
 from io import StringIO
@@ -96,28 +96,28 @@ def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> 
         ("/var/lib/postgresql/18/docker", "/var/lib/postgresql/18/docker", 18, ".", "18/haop"),
     ],
 )
-def test_the_data_move_to_where_the_old_service_does_not_look(
+def test_data_directory_is_moved_out_of_the_old_pgdata(
     mount: str, data: str, major: int, before: str, after: str
 ) -> None:
     taken = Taken.of([Mount("v", "/var"), Mount("data", mount)], data, major)
     assert taken == Taken(volume="data", mount=mount, before=before, after=after)
 
 
-def test_the_applications_database_is_told_or_asked_for() -> None:
+def test_application_database_is_detected_or_must_be_named() -> None:
     several = replace(SERVER, databases=(*SERVER.databases, OldDatabase("reports", "shop", True)))
     only = replace(SERVER, databases=(SERVER.databases[0],))
-    nobody = replace(OLD, environment={**OLD.environment, "POSTGRES_USER": "admin"})
+    other_login = replace(OLD, environment={**OLD.environment, "POSTGRES_USER": "admin"})
     assert application(OLD, several, None) == SERVER.databases[1]
-    assert application(nobody, SERVER, None) == SERVER.databases[1]
-    assert application(nobody, several, "reports") == several.databases[2]
-    assert application(nobody, only, None) == SERVER.databases[0]
-    for server, wished, told in (
+    assert application(other_login, SERVER, None) == SERVER.databases[1]
+    assert application(other_login, several, "reports") == several.databases[2]
+    assert application(other_login, only, None) == SERVER.databases[0]
+    for server, wanted, message in (
         (several, None, "several"),
         (several, "x", "no database x"),
     ):
-        found = application(nobody, server, wished)
+        found = application(other_login, server, wanted)
         assert not isinstance(found, OldDatabase)
-        assert told in found.message
+        assert message in found.message
 
 
 def test_settings_are_carried_over_unless_haop_decides_them() -> None:
@@ -180,7 +180,7 @@ def test_settings_are_carried_over_unless_haop_decides_them() -> None:
         ),
     ],
 )
-def test_who_gets_which_password(
+def test_passwords_are_kept_or_generated_per_role(
     owner: str, login: str, *, known: bool, environment: set[str], accounts: list[str], codes: set[str]
 ) -> None:
     old = replace(OLD, environment={**OLD.environment, "POSTGRES_USER": login})
@@ -218,7 +218,7 @@ def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
         (True, ("10.1.0.0/255.255.0.0", "samenet"), ("10.1.0.0/16",)),
     ],
 )
-def test_the_endpoint_admits_no_machine_that_was_not_admitted(public, sources, allow):
+def test_endpoint_allows_only_previously_allowed_networks(public, sources, allow):
     wanted = Wanted(name="ha", ports=(1, 2), in_place=True)
     found = decide(replace(OLD, is_public=public), replace(SERVER, sources=sources), wanted, SERVER.databases[1], {})
     assert (found.spec.endpoint.port, found.spec.endpoint.allow) == (5432, allow)
@@ -234,26 +234,26 @@ def test_a_password_is_found_in_the_variables_of_the_project(variable):
 
 
 @pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])
-def test_env_gives_a_password_back_as_it_was(password):
+def test_env_file_round_trips_special_passwords(password):
     text = replaced("A=1\nB=2\nC='3'\n", {"B": password})
     assert dotenv_values(stream=StringIO(text), interpolate=False) == {"A": "1", "B": password, "C": "3"}
 
 
-def test_who_dumps_it_is_named() -> None:
+def test_container_that_runs_pg_dump_is_reported() -> None:
     old = replace(OLD, neighbours=("web", "cron"), dumpers=("cron",))
     found = decide(old, SERVER, Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
     (remark,) = [remark for remark in found.remarks if remark.code == "dumps"]
     assert remark.message.startswith("cron seems to back it up")
 
 
-def test_haops_roles_have_names_that_nobody_has() -> None:
+def test_role_names_avoid_existing_roles() -> None:
     roles = tuple(OldRole(name, True, False, None) for name in ("shop", "monitor", "replicator", "haop_replicator"))
     found = decide(OLD, replace(SERVER, roles=roles), Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {})
     assert found.environment == {"MONITOR_USER": "haop_monitor", "REPLICATION_USER": "haop2_replicator"}
 
 
-def test_passwords_are_told_from_what_postgres_keeps_of_them() -> None:
-    # As servers of 17 kept "secret" of the role shop.
+def test_passwords_are_matched_against_md5_and_scram_verifiers() -> None:
+    # The verifiers that PostgreSQL 17 stored for the role shop with the password "secret".
     kept = (
         "md5f433c50293bc7afbe20b67ceb15a1e55",
         (

@@ -1,4 +1,4 @@
-"""From what users of an application saw to figures and to a cause, as tables."""
+"""An application's recovery figures in a drill, the cause of its delay, and the check of its health report."""
 
 import json
 from collections.abc import Sequence
@@ -46,7 +46,9 @@ def test_without_pages_there_are_no_figures() -> None:
         ([page(9.0, 9.1, 500), page(9.9, 9.95), page(10.1, 10.2)], 0.2, 1),  # what failed before has another reason
     ],
 )  # fmt: skip
-def test_writes_are_back_with_the_first_that_lasts(pages: list[Page], expected: float | None, failed: int) -> None:
+def test_write_recovery_ends_with_the_first_lasting_success(
+    pages: list[Page], expected: float | None, failed: int
+) -> None:
     found = measured(pages)
     assert found.write_recovery_seconds == (None if expected is None else pytest.approx(expected))
     assert found.failed_writes == failed
@@ -63,13 +65,13 @@ def test_writes_are_back_with_the_first_that_lasts(pages: list[Page], expected: 
         ([page(9.9, 9.95, write=False)], None),
     ],
 )
-def test_reads_that_never_failed_were_never_away(pages: list[Page], expected: float | None) -> None:
+def test_read_recovery_is_zero_if_no_read_failed(pages: list[Page], expected: float | None) -> None:
     found = measured(pages)
     assert found.read_recovery_seconds == (None if expected is None else pytest.approx(expected))
     assert (found.writes, found.summary) == (0, "")
 
 
-def test_the_longest_gap_is_between_pages_that_were_served_or_lasts_until_the_end() -> None:
+def test_longest_write_gap_ends_with_a_success_or_with_the_drill() -> None:
     pages = [page(9.9, 9.95), page(10.1, 10.2, 503), page(10.5, 10.6), page(10.7, 10.8)]
     assert measured(pages).longest_write_gap_seconds == pytest.approx(0.65)
     assert measured(pages[:2]).longest_write_gap_seconds == pytest.approx(0.85)
@@ -96,7 +98,7 @@ LATE = [page(9.9, 9.95), page(10.1, 10.2, 500), page(12.0, 12.1)]
         (LATE, 0.05, [], "unknown"),
     ],
 )  # fmt: skip
-def test_an_application_that_lags_is_told_why(
+def test_slow_application_recovery_gets_a_cause(
     pages: list[Page], database: float | None, targets: list[WriteTarget], expected: str | None
 ) -> None:
     cause = measured(pages, database=database, targets=targets).cause
@@ -113,44 +115,44 @@ WRITES = {"default": "connected", "replica": "disconnected"}
 OK, DIFFERENT, NOT_COMPARED = Outcome.OK, Outcome.DIFFERENT, Outcome.NOT_COMPARED
 
 
-def said(status: object, databases: object, **more: object) -> dict[str, object]:
+def health_report(status: object, databases: object, **more: object) -> dict[str, object]:
     return {"status": status, "databases": databases, **more}
 
 
 def connected_to(place: str | None) -> dict[str, object]:
-    return said("healthy", BOTH, details={"routes": {"default": {"connected_to": place}}})
+    return health_report("healthy", BOTH, details={"routes": {"default": {"connected_to": place}}})
 
 
 @pytest.mark.parametrize(
-    ("status", "told", "outcome", "says"),
+    ("status", "report", "outcome", "says"),
     [
-        (PAIR, said("healthy", BOTH), OK, "it reports healthy, which is correct"),
-        (PAIR, said("healthy", {"default": "connected"}), OK, "which is correct: default connected"),
-        (ALONE, said("degraded", WRITES), OK, "it reports degraded, which is correct"),
-        (ALONE, said("healthy", WRITES), DIFFERENT, "no standby answers"),
-        (ALONE, said("healthy", BOTH), DIFFERENT, "no standby can answer"),
-        (PAIR, said("unavailable", BOTH), DIFFERENT, "db1 is primary and answers"),
-        (PAIR, said("degraded", BOTH, redis="disconnected"), DIFFERENT, "connect to redis"),
+        (PAIR, health_report("healthy", BOTH), OK, "it reports healthy, which is correct"),
+        (PAIR, health_report("healthy", {"default": "connected"}), OK, "which is correct: default connected"),
+        (ALONE, health_report("degraded", WRITES), OK, "it reports degraded, which is correct"),
+        (ALONE, health_report("healthy", WRITES), DIFFERENT, "no standby answers"),
+        (ALONE, health_report("healthy", BOTH), DIFFERENT, "no standby can answer"),
+        (PAIR, health_report("unavailable", BOTH), DIFFERENT, "db1 is primary and answers"),
+        (PAIR, health_report("degraded", BOTH, redis="disconnected"), DIFFERENT, "connect to redis"),
         (PAIR, connected_to("127.0.0.1:5433"), DIFFERENT, "it writes over a connection to db2, but db1 is primary"),
         (PAIR, connected_to("db2:5432"), DIFFERENT, "it writes over a connection to db2, but db1 is primary"),
         (PAIR, connected_to("127.0.0.1:5432"), OK, "which is correct"),
         (PAIR, connected_to(None), OK, "which is correct"),
-        (PAIR, said("healthy", BOTH, details={"servers": 1, "routes": []}), OK, "which is correct"),
+        (PAIR, health_report("healthy", BOTH, details={"servers": 1, "routes": []}), OK, "which is correct"),
         (
             PAIR,
-            said("healthy", BOTH, details={"servers": [{"host": "db1:5432", "role": [1]}, None]}),
+            health_report("healthy", BOTH, details={"servers": [{"host": "db1:5432", "role": [1]}, None]}),
             OK,
             "which is correct",
         ),
-        (PAIR, said("healthy", {}), NOT_COMPARED, "not a database health report"),
-        (PAIR, said(["healthy"], BOTH), NOT_COMPARED, "not a database health report"),
-        (PAIR, said("healthy", BOTH | {"\x1b[2J": "connected"}), NOT_COMPARED, "not a database health report"),
+        (PAIR, health_report("healthy", {}), NOT_COMPARED, "not a database health report"),
+        (PAIR, health_report(["healthy"], BOTH), NOT_COMPARED, "not a database health report"),
+        (PAIR, health_report("healthy", BOTH | {"\x1b[2J": "connected"}), NOT_COMPARED, "not a database health report"),
     ],
 )
-def test_what_an_application_says_beside_what_is_so(
-    status: ClusterStatus, told: object, outcome: Outcome, says: str
+def test_health_report_is_compared_with_cluster_status(
+    status: ClusterStatus, report: object, outcome: Outcome, says: str
 ) -> None:
-    found = judge(told, status, 0.1)
+    found = judge(report, status, 0.1)
     assert found.outcome is outcome, found
     assert says in found.evidence
     assert (found.hint is None) == (outcome is Outcome.OK)
@@ -166,5 +168,5 @@ def test_what_an_application_says_beside_what_is_so(
         ("http://h/\n", True, False), ("http://[h/", True, False), ("ftp://h/", True, False),
     ],
 )  # fmt: skip
-def test_a_url_that_can_be_asked(url: str, path: bool, expected: bool) -> None:
+def test_url_validation(url: str, path: bool, expected: bool) -> None:
     assert usable(url, path=path) is expected

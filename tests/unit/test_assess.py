@@ -1,6 +1,6 @@
-"""What haop says of a cluster: a situation as an operator would describe it, its health, and every finding.
+"""The assessment of a cluster: for each situation, its health and every finding.
 
-What is not mentioned is well: `tests/observed.py` makes healthy nodes, and each row says what differs.
+Anything not mentioned is healthy: `tests/observed.py` makes healthy nodes, and each row says what differs.
 """
 
 from typing import Any
@@ -279,7 +279,7 @@ SITUATIONS = [
 
 
 @pytest.mark.parametrize(("spec", "status", "expected", "findings"), SITUATIONS)
-def test_a_situation_its_health_and_its_findings(
+def test_health_and_findings_of_each_situation(
     spec: ClusterSpec, status: ClusterStatus, expected: Health, findings: tuple[str, ...]
 ) -> None:
     found = assess(spec, status)

@@ -1,4 +1,4 @@
-"""A program that runs beside a command, and never after it."""
+"""An attached process runs during a command, and never outlives it."""
 
 import os
 import signal
@@ -16,17 +16,17 @@ from haop.system.waiting import wait_until
 PROGRAM = "echo $$ > {0}/pid; echo ready; exec sleep 1000"
 
 
-def ends(folder: Path) -> bool:
+def has_exited(folder: Path) -> bool:
     return not psutil.pid_exists(int((folder / "pid").read_text()))
 
 
-def test_it_runs_while_the_context_is_open(tmp_path: Path) -> None:
+def test_attached_process_runs_while_the_context_is_open(tmp_path: Path) -> None:
     with attached(("sh", "-c", PROGRAM.format(tmp_path)), environment={}, ready="ready"):
-        assert not ends(tmp_path)
-    wait_until(lambda: ends(tmp_path), deadline=10, waiting_for="its end")
+        assert not has_exited(tmp_path)
+    wait_until(lambda: has_exited(tmp_path), deadline=10, waiting_for="its end")
 
 
-def test_it_ends_with_who_started_it_also_if_that_is_killed(tmp_path: Path) -> None:
+def test_attached_process_exits_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys, time; from haop.system.programs import attached\n"
         "with attached(('sh', '-c', sys.argv[1]), environment={}, ready='ready'): print(flush=True); time.sleep(1000)"
@@ -35,11 +35,11 @@ def test_it_ends_with_who_started_it_also_if_that_is_killed(tmp_path: Path) -> N
     with subprocess.Popen(argv, stdout=subprocess.PIPE) as starter:
         assert starter.stdout
         starter.stdout.readline()
-        assert not ends(tmp_path)
+        assert not has_exited(tmp_path)
         os.kill(starter.pid, signal.SIGKILL)
-    wait_until(lambda: ends(tmp_path), deadline=10, waiting_for="its end")
+    wait_until(lambda: has_exited(tmp_path), deadline=10, waiting_for="its end")
 
 
-def test_its_message_is_told_if_it_ends_before_it_is_ready() -> None:
+def test_early_exit_of_an_attached_process_reports_its_stderr() -> None:
     with pytest.raises(CommandFailed, match="sh failed: port taken"):
         attached(("sh", "-c", "echo port taken >&2"), environment={}, ready="ready").__enter__()

@@ -1,4 +1,4 @@
-"""What can be restored, on a model of a repository; and which backups the archive's script keeps."""
+"""Restore planning on a model of a backup repository, and the retention of the archive's script."""
 
 import subprocess
 import tempfile
@@ -32,7 +32,7 @@ def seconds(hour: int) -> int:
 
 
 def backup(hour, timeline, parent="-", end=1):
-    """The lines for one that began at that hour, in the segment of that number."""
+    """The listing of a backup that began at that hour, in the WAL segment of that number."""
     name = f"{NOW + timedelta(hours=hour):%Y%m%dT%H%M%SZ}"
     info = f"{name} {parent} {timeline} {Lsn(hour * SIZE)} {Lsn(hour * SIZE + end)} 100 {seconds(hour) + 60}"
     return [f"text backups/{name}.info {info}", f"file backups/{name}/base.tar.zst 9 {seconds(hour)}"]
@@ -46,8 +46,8 @@ FIRST, CHANGES, LAST = "20261221T130000Z", "20261221T140000Z", "20261221T180000Z
 FORK = Lsn(4 * SIZE + 100)
 
 
-def lines_of(*more):
-    """A segment an hour, 0 to 9 without the fifth; a failover in the fourth; full backups at 1 and 6, changes at 2."""
+def listing(*more):
+    """A WAL segment an hour, 0 to 9 without 5; a failover in 4; full backups at 1 and 6, an incremental at 2."""
     return [
         "format 3",
         f"current {seconds(10)}",
@@ -67,18 +67,18 @@ def lines_of(*more):
 
 
 def repository(*more: str) -> Repository:
-    return parse(lines_of(*more))
+    return parse(listing(*more))
 
 
 def health(*more):
-    return parse_health(lines_of(*more))
+    return parse_health(listing(*more))
 
 
 def at(hour: float) -> Target:
     return Target(time=NOW + timedelta(hours=hour))
 
 
-def way(found, target):
+def restore_route(found, target):
     return route(found, target, NOW + timedelta(hours=20))
 
 
@@ -97,26 +97,26 @@ def restored_at(hour, timeline, left, *entries):
     ],
 )  # fmt: skip
 def test_the_last_backup_before_the_target_comes_first(target, backups):
-    found = way(repository(), target)
+    found = restore_route(repository(), target)
     assert ([each.id for each in found.backups], found.history.timeline) == (backups, 2)
 
 
 @pytest.mark.parametrize("target", [at(0.5), at(21), Target(lsn=Lsn(5)), Target(lsn=Lsn(99 * SIZE))])
 def test_an_unreachable_target_is_refused_with_the_restorable_ranges(target):
     with pytest.raises(Refused) as refused:
-        way(repository(), target)
+        restore_route(repository(), target)
     assert refused.value.hint.count(" to ") == 2
 
 
 @pytest.mark.parametrize(
     ("hour", "timeline", "backup"), [(7, 2, LAST), (10.9, 2, LAST), (11.5, 3, CHANGES), (13, 4, LAST)]
 )
-def test_a_moment_belongs_to_the_history_that_the_cluster_had_then(hour, timeline, backup):
-    """At 11 back to the third hour, at 12 forward again to the eighth."""
+def test_target_time_selects_the_timeline_that_was_current_then(hour, timeline, backup):
+    """At hour 11 a restore went back to hour 3; at hour 12 another went forward to hour 8."""
     found = repository(
         *restored_at(11, 3, 2, (1, Lsn(3 * SIZE))), *restored_at(12, 4, 3, (1, FORK), (2, Lsn(8 * SIZE)))
     )
-    chosen = way(found, at(hour))
+    chosen = restore_route(found, at(hour))
     assert (chosen.history.timeline, chosen.backups[0].id) == (timeline, backup)
 
 
@@ -130,7 +130,7 @@ def test_a_moment_belongs_to_the_history_that_the_cluster_had_then(hour, timelin
     ],
 )
 def test_a_backup_is_left_out_if_it_or_its_parent_is_damaged_or_its_wal_was_lost(mark, backups):
-    assert [each.id for each in way(repository(f"text backups/{mark}"), Target()).backups] == backups
+    assert [each.id for each in restore_route(repository(f"text backups/{mark}"), Target()).backups] == backups
 
 
 END = Lsn(9 * SIZE + 800)
@@ -157,16 +157,16 @@ END = Lsn(9 * SIZE + 800)
 )
 def test_missing_or_damaged_wal_before_the_target_is_reported(target, backup, scan, more, missing):
     found = repository(more)
-    chosen = way(found, target)
+    chosen = restore_route(found, target)
     used = chosen.backups[backup]
     made = choose(found, chosen, used, stretch(found, chosen.history, used.start), replace(scan, stop=used.end))
     assert made.missing == missing or missing in made.missing
 
 
 @pytest.mark.parametrize(("reached", "missing"), [(END, None), (Lsn(7 * SIZE), "the archived WAL ends at 0/7000000")])
-def test_a_history_that_a_restore_has_left_must_reach_its_end(reached, missing):
+def test_timeline_abandoned_by_a_restore_needs_all_its_wal(reached, missing):
     found = repository(*restored_at(11, 3, 2, (1, Lsn(3 * SIZE))))
-    chosen = way(found, at(10))
+    chosen = restore_route(found, at(10))
     used = chosen.backups[0]
     scan = Scan(stop=used.end, end=reached)
     assert choose(found, chosen, used, stretch(found, chosen.history, used.start), scan).missing == missing
@@ -179,7 +179,7 @@ def test_a_damaged_segment_size_is_ignored(text):
 
 def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_of_the_fork():
     found = repository()
-    chosen = way(found, at(4))
+    chosen = restore_route(found, at(4))
     wal = stretch(found, chosen.history, chosen.backups[0].start)
     assert wal.arguments()[5:] == ["1:2:3", "2:4:4"]
     made = choose(found, chosen, chosen.backups[0], wal, Scan(stop=Lsn(4 * SIZE + 50), later=Lsn(4 * SIZE + 200)))
@@ -188,7 +188,7 @@ def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_o
 
 def test_a_backup_whose_own_wal_is_incomplete_is_useless():
     found = repository()
-    chosen = way(found, Target())
+    chosen = restore_route(found, Target())
     used = chosen.backups[0]
     assert choose(found, chosen, used, stretch(found, chosen.history, used.start), Scan(end=used.start)) is None
 
@@ -211,12 +211,12 @@ def line(name, born, alive, commit=None):
         ),
     ],
 )
-def test_of_two_lines_that_lived_at_once_only_the_older_one_with_the_last_commit_is_obvious(found, alive, chosen):
+def test_concurrent_lines_are_ambiguous_unless_the_older_has_the_last_commit(found, alive, chosen):
     assert [each.name for each in living(found)] == alive
     assert getattr(obvious(living(found)), "name", None) == chosen
 
 
-def test_the_service_tells_what_is_wrong() -> None:
+def test_archive_health_gives_backup_findings() -> None:
     late = health("failed no space left on device", "free 10 1000")
     found = {
         finding.code: finding for finding in assess(late, NOW + timedelta(hours=11), has_primary=True, scheduled=True)
@@ -262,7 +262,7 @@ def histories(draw: st.DrawFn) -> list[tuple[int, int | None, bool, bool]]:
 
 @settings(max_examples=60, deadline=None)
 @given(histories(), st.integers(0, 400), st.integers(1, 4))
-def test_no_kept_backup_lacks_a_parent_and_every_moment_can_be_restored(
+def test_retention_keeps_parents_and_the_whole_recovery_window(
     script: Path, backups: list[tuple[int, int | None, bool, bool]], keep: int, minimum: int
 ) -> None:
     now = datetime.now(UTC) - timedelta(minutes=30)  # so that no age is the limit itself

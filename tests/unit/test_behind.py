@@ -1,4 +1,4 @@
-"""The record of standbys that may lack acknowledged writes: what is lost of it makes it larger."""
+"""The record of unconfirmed standbys, which may lack acknowledged writes. If it is lost, all are unconfirmed."""
 
 import os
 from pathlib import Path
@@ -15,7 +15,7 @@ from haop.project import Project
 ALL = frozenset({"db1", "db2", "db3"})
 
 
-def made(root: Path, durability: str = "sync") -> Project:
+def make_project(root: Path, durability: str = "sync") -> Project:
     document = {
         "cluster": {"name": "shop", "postgres": 18, "runtime": "local", "durability": durability},
         "database": {"name": "shop", "owner": "shop"},
@@ -26,14 +26,14 @@ def made(root: Path, durability: str = "sync") -> Project:
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Project:
-    return made(tmp_path)
+    return make_project(tmp_path)
 
 
 def path(project: Project) -> Path:
     return project.state / "guard" / "behind.json"
 
 
-def test_who_was_never_confirmed_is_behind(shop: Project) -> None:
+def test_standby_is_unconfirmed_until_confirmed(shop: Project) -> None:
     assert unconfirmed_standbys.names(shop) == ALL
     unconfirmed_standbys.remove(shop, {"db2"})
     assert unconfirmed_standbys.names(shop) == {"db1", "db3"}
@@ -46,7 +46,7 @@ def test_who_was_never_confirmed_is_behind(shop: Project) -> None:
 @pytest.mark.parametrize("text", ["", "[]", "{}", "null", '{"confirmed": ["db2"]}', '{"confirmed": 3, "behind": {}}',
     '{"confirmed": ["db2"], "behind": {"db3": {"lsn": "x"}}}', '{"confirmed": ["db2"], "behind": []',
     "\x00"])  # fmt: skip
-def test_of_an_unreadable_record_everybody_is_behind(shop: Project, text: str) -> None:
+def test_unreadable_record_makes_all_standbys_unconfirmed(shop: Project, text: str) -> None:
     unconfirmed_standbys.remove(shop, ALL)
     path(shop).write_text(text)
     assert unconfirmed_standbys.names(shop) == ALL
@@ -54,7 +54,7 @@ def test_of_an_unreadable_record_everybody_is_behind(shop: Project, text: str) -
     assert unconfirmed_standbys.names(shop) == ALL - {"db2"}
 
 
-def test_since_when_stays_and_how_far_is_unknown_again_once_it_may_confirm(shop: Project) -> None:
+def test_adding_a_standby_again_keeps_its_time_and_resets_its_lsn(shop: Project) -> None:
     unconfirmed_standbys.remove(shop, ALL)
     unconfirmed_standbys.add(shop, {"db2"})
     first = unconfirmed_standbys.read(shop)["db2"]
@@ -67,7 +67,7 @@ def test_since_when_stays_and_how_far_is_unknown_again_once_it_may_confirm(shop:
     assert unconfirmed_standbys.read(shop) == {"db2": first}
 
 
-def test_before_a_promotion_only_the_new_primary_stays_as_it_was(shop: Project) -> None:
+def test_promotion_makes_all_other_nodes_unconfirmed(shop: Project) -> None:
     unconfirmed_standbys.remove(shop, ALL)
     unconfirmed_standbys.promoting(shop, "db2")
     assert unconfirmed_standbys.names(shop) == {"db1", "db3"}
@@ -77,8 +77,8 @@ def test_before_a_promotion_only_the_new_primary_stays_as_it_was(shop: Project) 
     assert unconfirmed_standbys.names(shop) == {"db1", "db2"}
 
 
-def test_without_sync_nothing_is_promised_and_nothing_is_left_for_the_day_it_is(tmp_path: Path) -> None:
-    shop, loose = made(tmp_path), made(tmp_path, "async")
+def test_async_durability_keeps_no_record(tmp_path: Path) -> None:
+    shop, loose = make_project(tmp_path), make_project(tmp_path, "async")
     unconfirmed_standbys.remove(shop, ALL)
     assert unconfirmed_standbys.names(loose) == frozenset()
     unconfirmed_standbys.settle(loose, "db1")
@@ -87,7 +87,7 @@ def test_without_sync_nothing_is_promised_and_nothing_is_left_for_the_day_it_is(
     assert unconfirmed_standbys.names(shop) == ALL
 
 
-def test_what_cannot_be_written_is_an_error_and_a_promotion_takes_the_record_away(
+def test_write_failure_is_an_error_and_promotion_deletes_the_record(
     shop: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     unconfirmed_standbys.remove(shop, ALL)

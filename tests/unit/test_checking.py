@@ -1,4 +1,4 @@
-"""What `haop check` concludes from what servers said."""
+"""The verdicts of `haop check`, from the servers' answers."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def reading(name: str, *, unlogged: bool = False, **answers: Answer) -> Reading:
 
 
 @pytest.mark.parametrize(
-    ("primary", "standby", "outcome", "told"),
+    ("primary", "standby", "outcome", "evidence"),
     [
         (Contents(3), Contents(3), Outcome.OK, ""),
         (Contents(3), Contents(1), Outcome.DIFFERENT, "1 row, but 3 on db1"),
@@ -40,13 +40,13 @@ def reading(name: str, *, unlogged: bool = False, **answers: Answer) -> Reading:
         (NotRead("locked"), Contents(3), Outcome.NOT_COMPARED, "locked"),
     ],
 )
-def test_a_table_on_a_standby_beside_the_primarys(
-    primary: Answer, standby: Answer, outcome: Outcome, told: str
+def test_standby_table_is_compared_with_the_primary(
+    primary: Answer, standby: Answer, outcome: Outcome, evidence: str
 ) -> None:
-    assert reading("a", db1=primary, db2=standby).against("db1", "db2") == (outcome, told)
+    assert reading("a", db1=primary, db2=standby).against("db1", "db2") == (outcome, evidence)
 
 
-def test_a_node_that_was_not_asked_is_not_equal() -> None:
+def test_unchecked_node_is_not_compared() -> None:
     assert reading("a", db1=Contents(3)).against("db1", "db2") == (Outcome.NOT_COMPARED, "not checked")
 
 
@@ -83,12 +83,12 @@ def test_a_difference_outweighs_what_could_not_be_compared(outcomes: tuple[Outco
     assert Checked(at=NOW, primary="db1", checks=checks).outcome is gravest
 
 
-def test_a_role_that_replicates_and_nothing_else_is_as_it_should_be() -> None:
+def test_role_with_only_replication_is_ok() -> None:
     assert judge_role("replicator", GOOD) == ()
     assert judge_role("replicator", None) == ("there is no role replicator",)
 
 
-def test_a_superuser_connects_everywhere_and_that_is_not_told_apart() -> None:
+def test_superuser_is_reported_without_listing_its_databases() -> None:
     facts = RoleFacts(attributes=frozenset({"LOGIN", "SUPERUSER"}), member_of=(), holds=(), connects_to=("shop",))
     assert judge_role("replicator", facts) == ("lacks REPLICATION", "SUPERUSER")
 
@@ -100,11 +100,11 @@ def line(number: int, method: str, kind: str = "host", error: str | None = None)
 
 
 @pytest.mark.parametrize("method", ["trust", "password", "md5", "peer", "ident", "cert", "ldap", ""])
-def test_only_scram_and_reject_let_nobody_in_unasked(method: str) -> None:
+def test_hba_accepts_only_scram_and_reject(method: str) -> None:
     good = [line(1, "scram-sha-256"), line(2, "reject"), line(3, "peer", kind="local")]
     assert judge_rules(good) == ()
     assert judge_rules([*good, line(4, method)]) == (f"line 4: host all all all {method}".rstrip(),)
 
 
-def test_a_line_that_the_server_cannot_use_is_told() -> None:
+def test_invalid_hba_line_is_reported() -> None:
     assert judge_rules([line(9, "", error="invalid")]) == ("line 9: invalid",)

@@ -1,4 +1,4 @@
-"""What comparing costs haop itself, with no server there."""
+"""The cost of a table comparison in haop itself; no server runs."""
 
 from haop.check.compare import TableComparison
 from haop.check.results import NotRead, TableName
@@ -7,7 +7,7 @@ from haop.postgres.connection import Login
 
 
 class Counted(TableName):
-    """A table that counts how often it is held against another."""
+    """A table name that counts its comparisons."""
 
     compared = 0
     __hash__ = TableName.__hash__
@@ -17,11 +17,11 @@ class Counted(TableName):
         return super().__eq__(other)
 
 
-def test_no_table_is_held_against_all_others() -> None:
+def test_table_comparison_is_not_quadratic() -> None:
     tables = [Counted("public", f"t{number}", f"public.t{number}") for number in range(2000)]
-    nobody = Endpoint("127.0.0.1", 1)
+    unreachable = Endpoint("127.0.0.1", 1)
     login = Login(user="postgres", password="none")
-    with TableComparison({"db1": nobody}, "db1", login, login, contents=False, patience=0) as comparing:
+    with TableComparison({"db1": unreachable}, "db1", login, login, contents=False, patience=0) as comparing:
         readings = comparing.readings(tables, lambda _: None)
     assert [reading.table.name for reading in readings] == [table.name for table in tables]
     assert all(isinstance(reading.answers["db1"], NotRead) for reading in readings)

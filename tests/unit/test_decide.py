@@ -1,8 +1,8 @@
-"""What the guard decides: a situation, what was observed until then, the time, and the decision with its reason.
+"""The guard's decisions: a situation, the observations until then, the time, and the decision with its reason.
 
-Times are seconds. HEALTHY: at 100.0 db1 is primary and db2 streams from it. The rows are examples; that no situation
-leads to two primaries or to lost writes is what test_decide_search.py searches for. The last two tests are of what the
-search's world does not have.
+Times are seconds. HEALTHY: at 100.0 db1 is primary and db2 streams from it. The rows are examples;
+test_guard_simulation.py searches for situations that lead to two primaries or to lost writes. The last two tests
+cover cases that the simulation does not model.
 """
 
 from dataclasses import replace
@@ -69,12 +69,12 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
 @pytest.mark.parametrize(("seen", "now", "decision"), [
     row("all is well", HEALTHY, 100.5, None),
 
-    # The primary's process has ended: no need to wait.
+    # The primary's process has exited: no need to wait.
     row("primary killed", (*HEALTHY, KILLED), 100.3, FailOver("db1", "exit code 137", candidate_verified=True)),
     row("primary stopped, as `docker pause` does it: no need for more probes",
         (*HEALTHY, *missed(100.6, kind=NoAnswer.STOPPED)), 100.6,
         FailOver("db1", "all its processes are stopped", candidate_verified=True)),
-    row("the same, and it goes on and answers",
+    row("the same, and it resumes and answers",
         (*HEALTHY, *missed(100.6, kind=NoAnswer.STOPPED), primary("db1", 100.7)), 100.8, None),
     row("primary killed, and no standby streamed: only its data are complete", (*ALONE, *KILLED_AND_SEEN), 101.3,
         BringBack("db1", "exit code 137; no streaming standby to promote")),
@@ -136,18 +136,18 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
     row("both stopped, both with a primary's data: an operator has to say which is newer",
         (stopped("db1", 100.0, has_primary_data=True), stopped("db2", 100.0, has_primary_data=True)), 100.1, None),
 ])  # fmt: skip
-def test_a_situation_and_its_decision(seen: tuple[Observation, ...], now: float, decision: Decision | None) -> None:
+def test_decision_for_each_situation(seen: tuple[Observation, ...], now: float, decision: Decision | None) -> None:
     assert decide(view(*seen), now) == decision
 
 
 @pytest.mark.parametrize("busy", ["`haop restart` is running", "paused indefinitely"])
-def test_in_maintenance_no_primary_is_replaced(busy: str) -> None:
+def test_no_failover_during_maintenance(busy: str) -> None:
     killed = view(*HEALTHY, KILLED)
     assert isinstance(decide(killed, 100.3), FailOver)
     assert decide(killed.with_pause(busy, 100.3), 100.3) is None
 
 
-def test_what_a_drill_has_broken_is_no_crash_loop_afterwards() -> None:
+def test_drill_kills_do_not_count_as_a_crash_loop() -> None:
     seen = view(*HEALTHY)
     for at in (110.0, 120.0, 130.0):
         for each in (Exit("db1", at, "killed"), BringBackStarted("db1", at + 1), TidyDone("db1", 1)):
@@ -159,21 +159,21 @@ def test_what_a_drill_has_broken_is_no_crash_loop_afterwards() -> None:
     assert not after.nodes["db1"].attempts, "the next failure is answered at once"
 
 
-def test_a_pause_does_not_protect_a_server_on_fenced_data() -> None:
+def test_fence_is_enforced_while_the_guard_is_paused() -> None:
     by_hand = view(replace(FENCED, intruder="process 4711")).with_pause("paused indefinitely", 100.3)
     assert decide(by_hand, 100.3) == EndIntruder("db1", "fenced, but process 4711 serves its data")
 
 
-def test_what_a_failed_failover_has_begun_is_cleared_though_the_primary_is_the_same_again() -> None:
+def test_failed_failover_is_cleaned_up_even_with_the_same_primary() -> None:
     """Else its record stays open, and `haop status` says "interrupted" for ever."""
     answers = (Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1))
-    whole = view(*answers, TidyDone("db1", 1))
-    assert not isinstance(decide(whole, 10.1), Tidy)
-    assert decide(apply(whole, FailedOver(10.0, None)), 10.1) == Tidy("db1", 1)
+    healthy = view(*answers, TidyDone("db1", 1))
+    assert not isinstance(decide(healthy, 10.1), Tidy)
+    assert decide(apply(healthy, FailedOver(10.0, None)), 10.1) == Tidy("db1", 1)
 
 
-def test_a_primary_that_has_ended_is_tidied_when_it_is_back() -> None:
+def test_restarted_primary_triggers_cleanup() -> None:
     """It may have recovered without some of its WAL, which its node script has kept."""
-    whole = view(Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1), TidyDone("db1", 1))
-    back = apply(apply(whole, Exit("db1", 20.0, "it was killed")), Answer("db1", 25.0, Role.PRIMARY, 1))
+    healthy = view(Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1), TidyDone("db1", 1))
+    back = apply(apply(healthy, Exit("db1", 20.0, "it was killed")), Answer("db1", 25.0, Role.PRIMARY, 1))
     assert decide(back, 25.1) == Tidy("db1", 1)

@@ -1,10 +1,15 @@
-"""The guard's decisions, searched: whatever happens to a cluster and its guard, and whenever.
+"""A search over the guard's decisions: random faults of a cluster and its guard, at random times.
 
-Held at each moment, by tests/unit/world.py: at most one node accepts writes; a node is promoted only when no other
-with a primary's data is unfenced; no acknowledged write is missing on it where salvage could read the dead primary's
-disk, and all of its WAL, else only where the decision was sure; no two timelines have one number; nobody is fenced who
-serves; nothing is done in maintenance. And at last: once everything is left alone for long enough, there is one
-primary, and all standbys follow it.
+tests/unit/world.py checks these invariants at each step:
+
+- At most one node accepts writes.
+- A node is promoted only when every other node with a primary's data is fenced.
+- The promoted node has every acknowledged write if salvage could read all WAL of the dead primary. Otherwise writes
+  may be missing only if the guard had verified the candidate.
+- No two timelines have the same number.
+- No serving node is fenced, and the guard does nothing during maintenance.
+
+Once the faults have stopped for long enough, there is one primary, and all standbys follow it.
 """
 
 import os
@@ -22,13 +27,13 @@ from tests.unit.world import COMMAND, NO_WAL, PRIMARY, STANDBY, STEP, Guard, Ser
 
 pytestmark = pytest.mark.soak
 EXAMPLES = 20_000 if os.environ.get("HAOP_SOAK") else 400
-LONG_ENOUGH = 400.0
+RECOVERY_SECONDS = 400.0
 RESTART, PAUSED = COMMAND, "paused"
 
-Event = tuple[float, str, int]  # how long after the one before, what, and to which node (0: the primary)
+Event = tuple[float, str, int]  # seconds after the previous event, its name, and its node (0: the primary)
 
 
-# --- What happens
+# --- Events
 
 
 def kill(world: World, node: Server) -> None:
@@ -36,7 +41,7 @@ def kill(world: World, node: Server) -> None:
 
 
 def stop(world: World, node: Server) -> None:
-    """Cleanly, by somebody else: standbys have received everything, and no policy starts it again."""
+    """A clean stop outside haop: standbys have received everything, and no restart policy applies."""
     world.die(node, policy=False)
 
 
@@ -57,13 +62,13 @@ def block(_: World, node: Server) -> None:
     node.blocked = True
 
 
-def mend(world: World, _: Server) -> None:
+def clear_network_faults(world: World, _: Server) -> None:
     for node in world.nodes.values():
         node.blocked = node.cut = False
 
 
 def follow_another(world: World, node: Server) -> None:
-    """A standby follows another standby, which has a slot for it, or has none; it may not be consistent without."""
+    """A standby cascades from another standby, with or without a slot; it may be inconsistent without one."""
     others = [each for each in world.nodes.values() if each is not node and each.data == STANDBY]
     case = int(world.now / STEP) % 3
     if node.data == STANDBY and others:
@@ -71,11 +76,11 @@ def follow_another(world: World, node: Server) -> None:
         others[0].slots = frozenset({node.name}) if case == 0 else frozenset()
         node.process = "inconsistent" if case == 1 and node.process == "up" else node.process
     elif node.process == "rejoining" and others:
-        node.told = others[0].name
+        node.next_upstream = others[0].name
 
 
 def restart_the_guard(world: World, _: Server) -> None:
-    """At whatever step it is."""
+    """Kill the guard at its current step, and start it again."""
     world.doomed = world.guard is not None
     world.pending.append((world.now + 2 * STEP, partial(start_the_guard, world, _)))
 
@@ -89,7 +94,7 @@ def lose_the_disk(_: World, node: Server) -> None:
 
 
 def damage_the_wal(_: World, node: Server) -> None:
-    """A few writes before its end: what it has sent is elsewhere, what it writes from now on lies beyond."""
+    """Corrupt the WAL a few writes before its end: the standbys have what was sent; new writes lie past the damage."""
     if node.data == PRIMARY:
         node.damaged = max(0, node.wal.length - 3)
 
@@ -110,7 +115,7 @@ def start(world: World, node: Server) -> None:
 
 
 def serve_by_hand(world: World, node: Server, until: float | None = None) -> None:
-    """Somebody takes the seal away, and serves the data of a node by hand, as soon as it is fenced."""
+    """An operator removes the fence and starts the node's server by hand, as soon as the node is fenced."""
     until = until or world.now + 10.0
     if node.marker == "fenced" and not node.runs and node.data:
         node.process, node.since, node.by_hand, node.due = "up", world.now, world.now, None
@@ -118,14 +123,14 @@ def serve_by_hand(world: World, node: Server, until: float | None = None) -> Non
         world.pending.append((world.now + STEP, partial(serve_by_hand, world, node, until)))
 
 
-def end_sessions(world: World, node: Server) -> None:
-    """An administrator's pg_terminate_backend of everybody else."""
+def terminate_sessions(world: World, node: Server) -> None:
+    """An administrator runs pg_terminate_backend on all other sessions."""
     if node.serves and node.session and world.guard:
-        world.told.append((world.now, Miss(node.name, world.now, NoAnswer.ENDED, "terminated")))
+        world.inbox.append((world.now, Miss(node.name, world.now, NoAnswer.ENDED, "terminated")))
 
 
 def restart(world: World, node: Server) -> None:
-    """haop restart: told to the guard, which waits for nothing but its own hands."""
+    """`haop restart`: it holds the guard, and waits only for the guard's current action."""
     if world.maintenance == RESTART or (world.guard and world.guard.acting):
         world.pending.append((world.now + STEP, partial(restart, world, node)))
     elif node.serves:
@@ -136,7 +141,7 @@ def restart(world: World, node: Server) -> None:
 
 
 def _restarted(world: World, node: Server, before: str | None, begun: float) -> None:
-    """It waits until that answers; for a server that hangs, not for ever."""
+    """The command waits until the node answers; if the server hangs, it times out."""
     if node.runs and not node.serves and not (node.hung and world.now - begun > 5.0):
         world.pending.append((world.now + STEP, partial(_restarted, world, node, before, begun)))
     else:
@@ -170,10 +175,10 @@ def freeze_the_guard(world: World, _: Server) -> None:
 
 
 def lose_the_events(world: World, _: Server) -> None:
-    world.deaf_until = world.now + 10.0
+    world.events_lost_until = world.now + 10.0
 
 
-HAPPENINGS: dict[str, Callable[[World, Server], None]] = {
+EVENT_HANDLERS: dict[str, Callable[[World, Server], None]] = {
     each.__name__: each
     for each in (
         kill,
@@ -182,14 +187,14 @@ HAPPENINGS: dict[str, Callable[[World, Server], None]] = {
         resume,
         cut,
         block,
-        mend,
+        clear_network_faults,
         be_slow,
         lose_the_disk,
         damage_the_wal,
         delete_the_data,
         refuse_promotion,
         start,
-        end_sessions,
+        terminate_sessions,
         restart,
         pause_the_guard,
         resume_the_guard,
@@ -203,39 +208,39 @@ HAPPENINGS: dict[str, Callable[[World, Server], None]] = {
     )
 }
 PAUSES = st.sampled_from((0.0, 0.125, 0.25, 0.375, 0.5, 0.75, 1.0, 2.0, 3.0, 6.0, 15.0, 30.0))
-# Twice: what most bad days begin with.
-WHAT = st.sampled_from(
+# The events that begin most incidents get extra weight.
+EVENT_NAMES = st.sampled_from(
     (
-        *sorted(HAPPENINGS),
+        *sorted(EVENT_HANDLERS),
         *("kill", "hang", "cut", "kill_the_guard", "start_the_guard", "serve_by_hand", "follow_another") * 2,
     )
 )
-EVENTS = st.lists(st.tuples(PAUSES, WHAT, st.integers(0, 2)), max_size=20)
+EVENTS = st.lists(st.tuples(PAUSES, EVENT_NAMES, st.integers(0, 2)), max_size=20)
 
 
-def live(count: int, *, sturdy: bool, events: list[Event]) -> World:
-    """Let that happen, then leave everything alone for long enough."""
+def simulate(count: int, *, sturdy: bool, events: list[Event]) -> World:
+    """Apply the events, then clear all faults and give the cluster time to recover."""
     world = World.of(count, sturdy=sturdy)
     at = world.now
     for pause, what, which in events:
         at += pause
-        world.pending.append((at, partial(_happen, world, what, which)))
+        world.pending.append((at, partial(_apply_event, world, what, which)))
     while world.pending:  # a command may wait for the guard
         world.run(STEP)
-    _leave_alone(world)
-    end = world.now + LONG_ENOUGH
+    _clear_faults(world)
+    end = world.now + RECOVERY_SECONDS
     while world.now < end and not world.healthy():
         world.run(1.0)
     return world
 
 
-def _happen(world: World, what: str, which: int) -> None:
-    """To the primary (0), or to one of the others."""
+def _apply_event(world: World, what: str, which: int) -> None:
+    """Apply the event to the primary (0), or to one of the other nodes."""
     names = sorted(world.nodes, key=lambda name: (world.nodes[name].data != PRIMARY, name))
-    HAPPENINGS[what](world, world.nodes[names[which % len(names)]])
+    EVENT_HANDLERS[what](world, world.nodes[names[which % len(names)]])
 
 
-def _leave_alone(world: World) -> None:
+def _clear_faults(world: World) -> None:
     for node in world.nodes.values():
         node.hung = node.cut = node.blocked = node.unreadable = False
         node.promotable = True
@@ -254,11 +259,11 @@ def _leave_alone(world: World) -> None:
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
 )
 @given(count=st.integers(2, 3), sturdy=st.booleans(), events=EVENTS)
-# A standby needs, to become consistent, what the primary has lost when it recovers.
+# To become consistent, a standby needs WAL that the primary lost in its crash recovery.
 @example(
     count=2, sturdy=False, events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)]
 )
-# The last primary's WAL is damaged, and an earlier one waits for it: it is primary again.
+# The last primary's WAL is damaged, and an earlier primary waits for it: the last one is reinstated.
 @example(
     count=3,
     sturdy=True,
@@ -271,15 +276,13 @@ def _leave_alone(world: World) -> None:
         (15.0, "be_slow", 0),
     ],
 )
-# A primary that has hung for half a minute goes on in the moment in which there is a candidate again.
+# A primary that has hung for half a minute resumes just when there is a candidate again.
 @example(
     count=2,
     sturdy=True,
     events=[(0.0, "block", 1), (0.0, "kill", 0), (0.0, "restart_the_guard", 0), (0.5, "hang", 0), (30.0, "block", 0)],
 )
-def test_whatever_happens_nothing_is_lost_and_one_primary_remains(
-    count: int, sturdy: bool, events: list[Event]
-) -> None:
-    world = live(count, sturdy=sturdy, events=events)
-    # What was, or may have been, only on a disk that somebody has emptied is an operator's to give up.
-    assert world.healthy() or world.destroyed or world.may_have_been_destroyed(), world.told_of_nodes()
+def test_random_faults_lose_no_write_and_leave_one_primary(count: int, sturdy: bool, events: list[Event]) -> None:
+    world = simulate(count, sturdy=sturdy, events=events)
+    # If writes were, or may have been, only on a deleted disk, an operator has to accept the loss.
+    assert world.healthy() or world.destroyed or world.may_have_been_destroyed(), world.describe()

@@ -1,4 +1,4 @@
-"""The pure decisions: who is promoted, what `up` starts, what a specification accepts."""
+"""Pure planning: the promotion candidate, the nodes that `up` starts, and the validation of haop.toml."""
 
 import tomllib
 from typing import Any
@@ -23,7 +23,7 @@ from tests.observed import ABSENT, FENCED, RUNNING, STOPPED, cluster, primary, s
         ((stopped("db1"), standby("db2", 10, 30), standby("db3", 20)), None, "db2"),
         ((stopped("db1"), standby("db2", 10, timeline=2), standby("db3", 20)), None, "db2"),
         ((stopped("db1"), standby("db2", 20), standby("db3", 20)), "db3", "db3"),
-        # The same WAL: whoever has replayed more of it is primary sooner; never at the price of a byte.
+        # With the same WAL, the standby that has replayed more is promoted sooner; more received WAL always wins.
         ((stopped("db1"), standby("db2", 10, 30), standby("db3", 20, 30)), None, "db3"),
         ((stopped("db1"), standby("db2", 10, 31), standby("db3", 20, 30)), None, "db2"),
         ((stopped("db1"), standby("db2", 10, 30), standby("db3", 20, 30)), "db2", "db2"),
@@ -33,7 +33,7 @@ def test_the_most_advanced_standby_is_promoted(nodes: tuple[NodeStatus, ...], to
     assert candidate(cluster(*nodes), to) == chosen
 
 
-def test_nobody_is_promoted_beside_a_primary_or_at_the_price_of_rows() -> None:
+def test_promotion_is_refused_with_a_live_primary_or_with_data_loss() -> None:
     with pytest.raises(Refused, match="db1 is primary and answers"):
         candidate(cluster(primary("db1", 10), standby("db2", 10)), None)
     with pytest.raises(Refused, match="10 B of WAL that db2 lacks"):
@@ -82,7 +82,7 @@ def test_up_never_starts_a_fenced_primary_on_its_own() -> None:
         plan_up({"db1": FENCED, "db2": STOPPED}, frozenset({"db1"}), frozenset())
 
 
-def test_plan_up_says_how_to_do_without_a_primary_whose_data_are_gone() -> None:
+def test_plan_up_suggests_accept_loss_if_the_primary_has_no_data() -> None:
     with pytest.raises(NoPrimary) as refused:
         plan_up({"db1": FENCED, "db2": ABSENT}, frozenset({"db1"}), frozenset({"db2"}))
     assert (refused.value.hint or "").endswith("haop failover --to db1 --accept-loss")
@@ -108,7 +108,7 @@ def read(text: str) -> ClusterSpec:
     return ClusterSpec.from_toml(tomllib.loads(text), sidecar_kinds())
 
 
-def test_a_small_file_takes_the_defaults() -> None:
+def test_minimal_config_takes_the_defaults() -> None:
     spec = read(GOOD)
     assert (spec.durability, spec.objectives.write_recovery_seconds, spec.node("db2").port) == ("async", 5.0, 5433)
 
@@ -135,7 +135,7 @@ def test_a_small_file_takes_the_defaults() -> None:
             "[postgres.parameters]\nport = 1\n[database]",
             "postgres.parameters.port: haop sets this itself",
         ),
-        # What PostgreSQL accepts when it reads it, and then does not start with, or cannot be followed with.
+        # Values that PostgreSQL parses, but with which it does not start, or standbys cannot follow.
         (
             "[database]",
             "[postgres.parameters]\nmax_connections = 3\n[database]",
@@ -154,7 +154,7 @@ def test_a_small_file_takes_the_defaults() -> None:
         ("[database]", "[nonsense]\n[database]", "nonsense: unknown key"),
     ],
 )
-def test_a_key_that_cannot_be_used_is_named(old: str, new: str, problem: str) -> None:
+def test_invalid_config_key_is_named(old: str, new: str, problem: str) -> None:
     assert old in GOOD
     with pytest.raises(SpecError, match=problem):
         read(GOOD.replace(old, new, 1))

@@ -1,4 +1,4 @@
-"""Every check of the doctor, provoked by a table of cases; none of them says anything of a cluster that is well."""
+"""Every check of `haop doctor`, triggered by a table of cases; none reports a finding for a healthy cluster."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -83,7 +83,7 @@ PLACES = HostsSpec.of(tuple(HostSpec(name, f"ssh://{name}", name) for name in ("
 
 
 def verifier(password: str) -> str:
-    """As PostgreSQL would make it (RFC 5802), with a salt of the test's."""
+    """A SCRAM verifier as PostgreSQL would compute it (RFC 5802), with a fixed salt."""
     import hashlib
     import hmac
     from base64 import b64encode
@@ -108,8 +108,8 @@ def rule(line: int, databases: str, address: str = "samenet", method: str = "scr
     return Rule(line=line, kind="host", databases=(databases,), address=address, method=method, error=None, text="")
 
 
-def well(runtime: str) -> Facts:
-    """A pair that is as it should be: db1 is the primary."""
+def healthy_facts(runtime: str) -> Facts:
+    """The facts of a healthy pair: db1 is the primary."""
     spec = haop_toml(
         runtime=runtime,
         places=PLACES if runtime == "hosts" else None,
@@ -168,8 +168,8 @@ def project(**values: Any) -> Change:
     return lambda facts: replace(facts, project=replace(facts.project, **values))
 
 
-def ending(server: str, days: int) -> Change:
-    """Its certificate, in so many days."""
+def certificate_expiry(server: str, days: int) -> Change:
+    """The server's certificate expires in that many days."""
     return lambda facts: replace(facts, certificates={server: SYSTEM_CLOCK.now() + timedelta(days=days)})
 
 
@@ -243,8 +243,8 @@ def place(name: str, **values: Any) -> Change:
     return change
 
 
-def found(code: str, name: str = "db2") -> Change:
-    """As `haop status` found it."""
+def status_finding(code: str, name: str = "db2") -> Change:
+    """Add a finding of `haop status`."""
 
     def change(facts: Facts) -> Facts:
         finding = Finding(code=code, severity=Severity.ERROR, message="so it is", node=name, hint="haop up")
@@ -263,11 +263,11 @@ def both(*changes: Change) -> Change:
     return change
 
 
-def gone(facts: Facts) -> Facts:
+def all_stopped(facts: Facts) -> Facts:
     return replace(facts, servers={"db1": GONE, "db2": GONE})
 
 
-E, W, I = Severity.ERROR, Severity.WARNING, Severity.INFO  # noqa: E741 - as a table reads
+E, W, I = Severity.ERROR, Severity.WARNING, Severity.INFO  # noqa: E741 - short, for the table
 GONE = Gap("db2: stopped")
 LOCKED = Gap(f"db2: {reason(psycopg.OperationalError('password authentication failed'))}")
 anonymous = MountSeen(kind="volume", source="0" * 64, target="/var/lib/postgresql")
@@ -332,7 +332,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("data-mode", place("db2", owned=False), E, "db2", "does not belong to the server's user"),
     ("not-durable", setting("db1", fsync="off"), E, "db1", "fsync is off"),
     ("not-durable", setting("db2", full_page_writes="off"), E, "db2", "full_page_writes is off"),
-    ("not-durable", both(spec(parameters={"fsync": "off"}), gone), E, None, "fsync is off in haop.toml"),
+    ("not-durable", both(spec(parameters={"fsync": "off"}), all_stopped), E, None, "fsync is off in haop.toml"),
     ("commit-not-durable", setting("db1", synchronous_commit="off"), W, "db1", "a crash loses"),
     (
         "commit-not-durable",
@@ -432,8 +432,8 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "6 minutes or 6 months",
     ),
     ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
-    ("certificate-ends", ending("db1", 30), W, None, "of db1 ends on"),
-    ("certificate-ends", ending("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
+    ("certificate-ends", certificate_expiry("db1", 30), W, None, "of db1 ends on"),
+    ("certificate-ends", certificate_expiry("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
     ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),
     ("patroni-settings", patroni(ttl=20, retry_timeout=10), E, None, "is 25 s"),
     ("patroni-settings", patroni(failsafe_mode=False), W, None, "failsafe_mode is off"),
@@ -445,18 +445,18 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "durability is sync",
     ),
     ("timeline-unknown", server("db2", rules=(rule(1, "all"), rule(2, "replication"))), E, "db2", "local replication"),
-    *((check.code, found(check.code), E, "db2", "so it is") for check in CLUSTER),
+    *((check.code, status_finding(check.code), E, "db2", "so it is") for check in CLUSTER),
 ]
 
 
 def examined(code: str, change: Change = lambda it: it) -> Diagnosis:
     check = next(check for check in REGISTRY if check.code == code)
-    facts = change(well(check.runtime or "compose"))
+    facts = change(healthy_facts(check.runtime or "compose"))
     return next(diagnosis for diagnosis in judge(facts).diagnoses if diagnosis.code == code)
 
 
 @pytest.mark.parametrize(("code", "change", "severity", "name", "words"), CASES)
-def test_each_check_finds_what_it_is_for(
+def test_each_check_detects_its_case(
     code: str, change: Change, severity: Severity, name: str | None, words: str
 ) -> None:
     diagnosis = examined(code, change)
@@ -466,7 +466,7 @@ def test_each_check_finds_what_it_is_for(
     assert hits[0].hint, "an operator must know what to do"
 
 
-def test_every_check_of_the_registry_is_provoked_and_says_why() -> None:
+def test_every_check_has_a_case_and_an_explanation() -> None:
     codes = [check.code for check in REGISTRY]
     assert len(codes) == len(set(codes))
     assert {case[0] for case in CASES} == set(codes)
@@ -486,7 +486,7 @@ def test_every_finding_of_status_has_its_check() -> None:
     )
 
 
-def test_a_volume_without_a_name_that_was_adopted_is_named_in_haop_toml() -> None:
+def test_adopted_anonymous_volume_passes_if_named_in_haop_toml() -> None:
     nodes = (NodeSpec("db1", 5432), NodeSpec("db2", 5433, volume=anonymous.source))
     change = both(spec(nodes=nodes), container("db2", mounts=(anonymous,)))
     for code in ("mount-wrong", "anonymous-volume"):
@@ -494,8 +494,8 @@ def test_a_volume_without_a_name_that_was_adopted_is_named_in_haop_toml() -> Non
 
 
 @pytest.mark.parametrize("runtime", ["local", "compose", "hosts"])
-def test_a_cluster_that_is_well_passes_every_check_of_its_runtime(runtime: str) -> None:
-    examination = judge(well(runtime))
+def test_healthy_cluster_passes_every_check_of_its_runtime(runtime: str) -> None:
+    examination = judge(healthy_facts(runtime))
     assert examination.findings == ()
     assert {diagnosis.outcome for diagnosis in examination.diagnoses} == {Outcome.PASSED}
     expected = {check.code for check in REGISTRY if check.runtime in {None, runtime}}
@@ -503,8 +503,8 @@ def test_a_cluster_that_is_well_passes_every_check_of_its_runtime(runtime: str) 
     assert doctor.exit_code(examination) == 0
 
 
-def blind(facts: Facts) -> Facts:
-    """Nobody could look at anything."""
+def without_observations(facts: Facts) -> Facts:
+    """The facts if nothing could be inspected."""
     gap = Gap("nothing answers")
     everywhere: Mapping[str, Gap] = dict.fromkeys(("db1", "db2"), gap)
     return replace(
@@ -522,10 +522,10 @@ def blind(facts: Facts) -> Facts:
     )
 
 
-def test_what_could_not_be_looked_at_is_never_passed() -> None:
-    examination = judge(blind(well("compose")))
+def test_unexamined_check_never_passes() -> None:
+    examination = judge(without_observations(healthy_facts("compose")))
     passed = {diagnosis.code for diagnosis in examination.ended(Outcome.PASSED)}
-    # Of haop.toml, .env's mode and this machine alone.
+    # These need only haop.toml, the mode of .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous"}
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
@@ -542,31 +542,31 @@ def test_a_finding_on_one_node_does_not_hide_that_another_was_not_examined() -> 
 
 
 def test_a_finding_that_the_registry_does_not_know_yet_is_shown() -> None:
-    examination = judge(found("brand-new")(well("local")))
+    examination = judge(status_finding("brand-new")(healthy_facts("local")))
     assert [finding.code for finding in examination.findings] == ["brand-new"]
 
 
 @pytest.mark.parametrize(
     "value", ["postgres://u@db1:5432,db2:5432/shop", "host=db1,db2 dbname=shop", "db1,db2", "https://db1.example.org/x"]
 )
-def test_an_application_that_knows_every_node_is_left_alone(value: str) -> None:
+def test_multi_host_dsn_passes_the_single_host_check(value: str) -> None:
     assert examined("single-host", application(environment={"A": value})).outcome is Outcome.PASSED
 
 
-def test_passwords_that_haop_toml_wants_in_variables_are_the_remark_of_status() -> None:
+def test_password_inspected_passes_if_haop_toml_asks_for_variables() -> None:
     change = both(application(passwords=Passwords.ENV), container("web", leaking=("DATABASE_URL",)))
     assert examined("password-inspected", change).outcome is Outcome.PASSED
 
 
-def test_without_one_primary_the_exit_is_4_as_that_of_status() -> None:
-    facts = well("local")
+def test_exit_code_is_4_without_exactly_one_primary() -> None:
+    facts = healthy_facts("local")
     assert isinstance(facts.assessment, Assessment)
     for health, code in ((Health.NO_PRIMARY, 4), (Health.TWO_PRIMARIES, 4), (Health.DEGRADED, 0)):
         assert doctor.exit_code(judge(replace(facts, assessment=replace(facts.assessment, health=health)))) == code
     assert doctor.exit_code(judge(setting("db1", fsync="off")(facts))) == 3
 
 
-def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() -> None:
+def test_safe_fixes_are_planned_and_dropping_a_slot_needs_confirmation() -> None:
     change = both(
         project(
             env_mode=0o644,
@@ -575,10 +575,10 @@ def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() 
             git=GitSeen(unignored=(".haop/rendered.json",)),
         ),
         container("db2", running=False, fence="fenced"),
-        found("slot-missing"),
+        status_finding("slot-missing"),
         server("db1", slots=(slot("db9", active=False), slot("cdc", active=False, physical=False))),
     )
-    facts = change(well("compose"))
+    facts = change(healthy_facts("compose"))
     planned = fixes.plan(Project(Path("/nowhere"), facts.spec), facts)
     assert [(fix.code, fix.title) for fix in planned] == [
         ("env-readable", "chmod 600 .env"),
@@ -590,8 +590,8 @@ def test_fixes_are_planned_for_what_is_safe_and_asks_before_a_slot_is_dropped() 
         ("slot-unknown", "drop slot db9 on db1"),
     ]
     assert [fix.code for fix in planned if fix.question] == ["slot-unknown"]
-    edited = project(stack=StackSeen(stale=("node.sh",), edited=("pg_hba.conf",)))(well("local"))
-    assert fixes.plan(Project(Path("/nowhere"), edited.spec), edited) == (), "never over what somebody edited"
+    edited = project(stack=StackSeen(stale=("node.sh",), edited=("pg_hba.conf",)))(healthy_facts("local"))
+    assert fixes.plan(Project(Path("/nowhere"), edited.spec), edited) == (), "hand edits are never overwritten"
 
 
 def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
@@ -602,7 +602,7 @@ def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
     )
     console = Console(width=160)
     with console.capture() as captured:
-        console.print(doctor.report(judge(change(well("local")))))
+        console.print(doctor.report(judge(change(healthy_facts("local")))))
     text = captured.get()
     lines = [line.rstrip() for line in text.splitlines()]
     assert lines[0].startswith("error   not-durable       fsync is off on db1")
@@ -613,10 +613,10 @@ def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
     assert lines[7].startswith("  db2: stopped (")
 
 
-def test_an_unreachable_node_leaves_gaps_where_it_would_have_been_asked() -> None:
-    facts = well("local")
+def test_unreachable_node_leaves_its_checks_unexamined() -> None:
+    facts = healthy_facts("local")
     status = cluster(primary("db1"), unreachable("db2", "no answer within 2 s"))
     facts = replace(facts, assessment=Assessment(status, (), Health.DEGRADED, {}))
-    told = {diagnosis.code: diagnosis.gaps for diagnosis in judge(facts).diagnoses}
-    assert told["two-primaries"] == told["tls-off"] == told["lagging"] == ("db2: no answer within 2 s",)
-    assert told["slot-missing"] == ()
+    gaps = {diagnosis.code: diagnosis.gaps for diagnosis in judge(facts).diagnoses}
+    assert gaps["two-primaries"] == gaps["tls-off"] == gaps["lagging"] == ("db2: no answer within 2 s",)
+    assert gaps["slot-missing"] == ()

@@ -35,12 +35,12 @@ def to(password: str | None = None, *, read: bool = False, ca: str | None = "/ru
     ("rails", 'target_session_attrs: "read-write"', 'target_session_attrs: "prefer-standby"'),
     ("env", "PGTARGETSESSIONATTRS=read-write", "PGTARGETSESSIONATTRS=prefer-standby"),
 ])  # fmt: skip
-def test_each_asks_for_the_primary_or_prefers_a_standby_and_gives_up_soon(form: str, write: str, read: str) -> None:
-    written, told = formats.FORMATS[form](to()), formats.FORMATS[form](to(read=True))
-    assert write in written
-    assert read in told
-    assert read not in written
-    for text in (written, told):
+def test_each_format_sets_target_role_timeout_and_tls(form: str, write: str, read: str) -> None:
+    for_writes, for_reads = formats.FORMATS[form](to()), formats.FORMATS[form](to(read=True))
+    assert write in for_writes
+    assert read in for_reads
+    assert read not in for_writes
+    for text in (for_writes, for_reads):
         assert re.search(r"timeout\"?[=:] ?3\b", text, re.IGNORECASE)
         assert re.search(r"verify-?full", text, re.IGNORECASE)
         assert "db1" in text
@@ -48,7 +48,7 @@ def test_each_asks_for_the_primary_or_prefers_a_standby_and_gives_up_soon(form: 
     assert not re.search(r"ssl|certificate", formats.FORMATS[form](to(ca=None)), re.IGNORECASE)
 
 
-def test_hosts_in_each_drivers_way() -> None:
+def test_host_list_syntax_of_each_driver() -> None:
     assert formats.libpq(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
     assert formats.go(to()).startswith("postgresql://owner@db1:5432,db2:5433/shop?")
     assert formats.sqlalchemy(to()).startswith("postgresql+psycopg://owner@/shop?host=db1:5432&host=db2:5433&")
@@ -57,7 +57,7 @@ def test_hosts_in_each_drivers_way() -> None:
     assert formats.env(to()).startswith("PGHOST=db1,db2\nPGPORT=5432,5433\nPGDATABASE=shop\nPGUSER=owner\n")
 
 
-def test_pgx_is_told_nothing_that_it_would_send_to_the_server() -> None:
+def test_pgx_dsn_has_no_libpq_only_options() -> None:
     assert "keepalives" not in formats.go(to())
     assert "tcp_user_timeout" not in formats.go(to())
 
@@ -70,20 +70,20 @@ def test_django_without_the_password_takes_it_from_the_environment(monkeypatch: 
 
 
 @given(st.text(st.characters(exclude_characters="\n\r\0:\\", exclude_categories=["Cs"]), min_size=1))
-def test_any_password_is_read_back_as_it_is(password: str) -> None:
-    told = to(password)
+def test_any_password_round_trips(password: str) -> None:
+    target = to(password)
     for form in ("libpq", "go", "sqlalchemy", "asyncpg", "node", "node-postgres", "prisma", "go-pq"):
-        assert unquote(urlsplit(formats.FORMATS[form](one_host(told))).password or "") == password
+        assert unquote(urlsplit(formats.FORMATS[form](one_host(target))).password or "") == password
     # Java's URLDecoder reads "+" as a space.
-    words = dict(part.split("=") for part in formats.jdbc(told).partition("?")[2].split("&"))
+    words = dict(part.split("=") for part in formats.jdbc(target).partition("?")[2].split("&"))
     assert unquote_plus(words["password"]) == password
-    assert dict(parse_qsl(formats.jdbc(told).partition("?")[2]))["password"] == password
-    django = ast.literal_eval(formats.django(told).removeprefix("DATABASES = "))
+    assert dict(parse_qsl(formats.jdbc(target).partition("?")[2]))["password"] == password
+    django = ast.literal_eval(formats.django(target).removeprefix("DATABASES = "))
     assert django["default"]["PASSWORD"] == password
-    assert f"PGPASSWORD={password}" in shlex.split(formats.env(told))
-    assert net(formats.npgsql(told))["Password"] == password
-    assert yaml.safe_load(formats.rails(told))["production"]["password"] == password
-    assert "<%" not in formats.rails(told)
+    assert f"PGPASSWORD={password}" in shlex.split(formats.env(target))
+    assert net(formats.npgsql(target))["Password"] == password
+    assert yaml.safe_load(formats.rails(target))["production"]["password"] == password
+    assert "<%" not in formats.rails(target)
     assert pdo(formats.pdo(to(password.replace(";", ","))))["password"] == password.replace(";", ",")
 
 
@@ -93,7 +93,7 @@ def test_pdo_refuses_a_password_that_it_would_change() -> None:
 
 
 @pytest.mark.parametrize("form", ["node-postgres", "prisma", "go-pq"])
-def test_a_driver_of_one_host_is_sent_to_the_endpoint(form: str) -> None:
+def test_single_host_driver_needs_the_endpoint(form: str) -> None:
     with pytest.raises(Refused) as refused:
         formats.FORMATS[form](to())
     assert refused.value.hint == "add --route endpoint"
@@ -101,8 +101,8 @@ def test_a_driver_of_one_host_is_sent_to_the_endpoint(form: str) -> None:
 
 @pytest.mark.parametrize("form", formats.FORMATS)
 @pytest.mark.parametrize("route", ["endpoint", "pooler"])
-def test_behind_one_address_no_driver_asks_for_a_role(form: str, route: formats.Route) -> None:
-    """The address of reads leads to the primary while there is no standby."""
+def test_endpoint_and_pooler_dsns_ask_for_no_role(form: str, route: formats.Route) -> None:
+    """The read address leads to the primary while there is no standby."""
     assert not re.search(
         "primary|standby|secondary|read-write", formats.FORMATS[form](one_host(to(read=True), route)), re.IGNORECASE
     )
@@ -115,7 +115,7 @@ def test_the_uri_of_the_endpoint_only_verifies_the_server() -> None:
 
 
 @pytest.mark.parametrize("name", ["My-App.v2", "postgres", "no", "1.5"])
-def test_names_are_read_back_as_they_are(name: str) -> None:
+def test_database_and_user_names_round_trip(name: str) -> None:
     named = replace(one_host(to()), database=name, user=name)
     for found in (conninfo_to_dict(formats.libpq(named)), pdo(formats.pdo(named))):
         assert (found["dbname"], found["user"]) == (name, name)

@@ -35,11 +35,11 @@ def test_one_member_changes_at_a_time(members, wanted, state, expected):
     assert steps(members, wanted, **state) == expected
 
 
-def test_a_working_member_does_not_leave_a_minority_behind():
+def test_member_removal_that_would_lose_quorum_is_refused():
     with pytest.raises(Refused, match="on h3, etcd would have no majority"):
         steps(THREE, [H1, H2, MOVED], dead=[H2], silent=["etcd-h2"])
 
 
-def test_a_working_member_does_not_leave_for_a_host_that_does_not_answer():
+def test_member_is_not_moved_to_an_unreachable_host():
     with pytest.raises(Refused, match="on h3 stays"):
         steps(THREE, [H1, H2, MOVED], silent=["etcd-h3"])

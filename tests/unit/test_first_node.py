@@ -38,7 +38,7 @@ def test_nodes_with_different_databases_are_refused():
 
 
 @pytest.mark.parametrize(
-    ("found", "memory", "silent", "blank", "told"),
+    ("found", "memory", "silent", "blank", "message"),
     [
         ({"db1": data(5)}, ASYNC, ["db2"], [], None),
         (STANDBYS, ASYNC, ["db1"], [], "the host of the last primary db1"),
@@ -57,9 +57,9 @@ def test_nodes_with_different_databases_are_refused():
         ({"db2": data(5, 1, complete=True)}, ASYNC, [], ["db1"], "the last primary db1"),
     ],
 )
-def test_a_start_that_may_lose_writes_is_told(found, memory, silent, blank, told):
+def test_start_that_may_lose_writes_is_reported(found, memory, silent, blank, message):
     problem = risk(found, memory, silent=silent, blank=blank, removed=())
-    assert (told in problem) if told else (problem is None)
+    assert (message in problem) if message else (problem is None)
 
 
 def test_a_removed_node_counts_if_etcd_does_not_know_better():
@@ -68,7 +68,7 @@ def test_a_removed_node_counts_if_etcd_does_not_know_better():
     assert "db1@B may have later data" in risk(STANDBYS, ASYNC, silent=(), blank=(), removed=["db1@B"])
 
 
-def test_data_that_were_given_up_count_again_once_their_node_has_rejoined():
+def test_abandoned_data_count_again_after_rejoin():
     found = {"db1": data(9, primary=True), "db2": data(5), "db3": data(9, timeline=3, primary=True)}
     assert still_given_up([*found, "db4"], found, ASYNC) == {"db3", "db4"}
 

@@ -1,4 +1,4 @@
-"""The machines of a cluster in haop.toml: who votes, where a service runs, what cannot work."""
+"""The hosts of a cluster in haop.toml: etcd voters, the placement of services, and invalid layouts."""
 
 import tomllib
 from typing import Any
@@ -44,7 +44,7 @@ def changed(table: str, **values: Any) -> dict[str, Any]:
     ("hosts", "voters"),
     [(("h1",), ("h1",)), (("h1", "h2", "h3"), ("h1", "h2", "h3")), (("h1", "h2", "h3", "h4"), ("h1", "h2", "h3"))],
 )
-def test_as_many_hosts_vote_as_can(hosts: tuple[str, ...], voters: tuple[str, ...]) -> None:
+def test_etcd_voters_are_the_largest_odd_number_of_hosts(hosts: tuple[str, ...], voters: tuple[str, ...]) -> None:
     places = ClusterSpec.from_toml(document(*hosts)).places
     assert places
     assert places.voters == voters
@@ -81,13 +81,13 @@ def test_a_witness_has_no_node() -> None:
         (document("h1", "h2", "h3", more="[patroni]\nttl = 5"), "patroni.ttl: unknown key"),
     ],
 )
-def test_what_cannot_work_is_refused(given: dict[str, Any], problem: str) -> None:
+def test_invalid_host_config_is_refused(given: dict[str, Any], problem: str) -> None:
     with pytest.raises(SpecError, match=problem):
         ClusterSpec.from_toml(given)
 
 
 @pytest.mark.parametrize(("runtime", "engine"), [("hosts", "streaming"), ("compose", "patroni"), ("local", "patroni")])
-def test_a_majority_decides_over_hosts_and_nowhere_else(runtime: str, engine: str) -> None:
+def test_patroni_engine_and_hosts_runtime_require_each_other(runtime: str, engine: str) -> None:
     given = document("h1", "h2", "h3")
     given["cluster"] |= {"runtime": runtime, "engine": engine}
     with pytest.raises(SpecError, match=r"cluster\.engine"):

@@ -1,4 +1,4 @@
-"""Logs of nodes as files: read from the end, whole entries, over rotations, and over no link."""
+"""The nodes' log files: read from the end, in whole entries, across rotations, and never through a symlink."""
 
 import os
 from collections.abc import Iterator
@@ -31,17 +31,17 @@ def home(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def _told(lines: Iterator[LogLine]) -> list[str]:
+def _messages(lines: Iterator[LogLine]) -> list[str]:
     return [line.message for line in lines]
 
 
 def _past(home: Path, since: float | None = None) -> list[str]:
     start = None if since is None else _START + timedelta(seconds=since)
-    return _told(logs.merged(home, ["db1", "db2"], ME, follow=False, since=start))
+    return _messages(logs.merged(home, ["db1", "db2"], ME, follow=False, since=start))
 
 
-def test_a_program_that_repeats_itself_is_read_in_one_go(home: Path) -> None:
-    """Each line was once joined to all before it: a quarter of a million took longer than anybody waits."""
+def test_long_multiline_entry_is_read_in_linear_time(home: Path) -> None:
+    """Joining each line to all before it would be quadratic, and too slow for a quarter of a million."""
     (home / "db1" / "log").write_text(_entry(1) + "sh: write error: No space left on device\n" * 250_000)
     (entry,) = logs.merged(home, ["db1"], ME, follow=False, since=None)
     assert entry.message.count("\n") == 250_000
@@ -60,7 +60,7 @@ def test_since_reads_no_more_than_it_shows(home: Path) -> None:
     assert bytes_read() - before < 4 * 2**20, "of a file of 100 MB"
 
 
-def test_all_nodes_and_all_that_was_rotated_by_time(home: Path) -> None:
+def test_logs_of_all_nodes_and_rotations_are_merged_by_time(home: Path) -> None:
     (home / "db1" / "log.2").write_text("no prefix\n" + _entry(1, "one"))
     (home / "db1" / "log.1").write_text(_entry(2, "two"))
     (home / "db1" / "log").write_text(_entry(4.001, "later") + _entry(4, "out of place") + _entry(6, "no end").strip())
@@ -69,7 +69,7 @@ def test_all_nodes_and_all_that_was_rotated_by_time(home: Path) -> None:
     assert _past(home)[1:] == everything
     assert _past(home, since=2) == everything[1:]
     assert _past(home, since=3.5) == everything[3:]
-    assert _told(islice(logs.newest_first(home, "db1", ME), 5)) == [
+    assert _messages(islice(logs.newest_first(home, "db1", ME), 5)) == [
         "no end",
         "out of place",
         "later",
@@ -78,7 +78,7 @@ def test_all_nodes_and_all_that_was_rotated_by_time(home: Path) -> None:
     ]
 
 
-def test_following_goes_on_over_a_rotation(home: Path) -> None:
+def test_follow_continues_across_a_rotation(home: Path) -> None:
     here = home / "db1" / "log"
     here.write_text(_entry(1, "one"))
     lines = logs.merged(home, ["db1"], ME, follow=True, since=None)
@@ -97,13 +97,13 @@ def test_following_goes_on_over_a_rotation(home: Path) -> None:
         line = next(lines)
         assert (line.message, line.level, line.at) == ("DETAIL: of two", "error", _START + timedelta(seconds=2))
         assert [next(shown), next(shown)] == ["three", "four"]
-    here.write_text("")  # somebody cut it
+    here.write_text("")  # truncated
     with here.open("a") as file:
         file.write(_entry(5, "5"))
     assert next(shown) == "5"
 
 
-def test_no_link_of_the_servers_user_is_followed(home: Path) -> None:
+def test_log_symlink_is_not_followed(home: Path) -> None:
     (secret := home / "secret").write_text(_entry(1, "secret"))
     (home / "db1" / "log").symlink_to(secret)
     with pytest.raises(HaopError, match=r"db1/log.* is a symbolic link"):
@@ -112,7 +112,7 @@ def test_no_link_of_the_servers_user_is_followed(home: Path) -> None:
         private_files.opened(home, "db1", "log", os.O_RDWR | os.O_APPEND | os.O_CREAT)
     assert secret.read_text() == _entry(1, "secret")
     (home / "db1" / "log").unlink()
-    os.mkfifo(home / "db1" / "log")  # who opens it waits
+    os.mkfifo(home / "db1" / "log")  # opening it would block
     with pytest.raises(HaopError, match="not a regular file"):
         _past(home)
     (home / "db1" / "log").unlink()

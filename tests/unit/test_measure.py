@@ -80,7 +80,9 @@ def test_recovery_ends_with_the_first_write_of_another_server_that_survives() ->
     new = [write.id for write in writer if write.node == "db2"]
     assert measure(history(writer, lost=new[:10])).write_recovery_seconds == pytest.approx(0.351)
     late = log((9.0, 10.05, "db1"), (10.3, END, "db2"))
-    assert measure(history(late)).write_recovery_seconds == pytest.approx(0.301), "a late word of the old primary"
+    assert measure(history(late)).write_recovery_seconds == pytest.approx(0.301), (
+        "a late acknowledgement by the old primary"
+    )
     assert measure(history(log((9.0, FAULT, "db1")))).write_recovery_seconds is None
 
 
@@ -97,7 +99,7 @@ def test_an_outage_that_does_not_end_lasts_until_the_end() -> None:
     )
 
 
-def test_one_stuck_client_is_enough_to_miss_the_objective() -> None:
+def test_one_stuck_client_misses_the_objective() -> None:
     stuck = log((9.0, FAULT, "db1"), (12.5, END, "db2"), client="writer 2", first=2)
     ledger = history(usual(), stuck)
     assert measure(ledger).longest_write_gap_seconds == pytest.approx(0.305), "together they seem well"
@@ -115,7 +117,7 @@ def test_a_reader_that_waits_misses_its_objective_without_an_error() -> None:
     )
 
 
-def test_a_client_that_waits_is_not_idle() -> None:
+def test_wait_percentiles_correct_for_coordinated_omission() -> None:
     """One answer takes 1 s: 200 operations were wanted meanwhile, and each waited for the rest of that second."""
     waiting = Log("writer 1", step=3)
     for beat in range(200):
@@ -137,7 +139,7 @@ def test_lost_recovered_unexpected() -> None:
     assert (found.indeterminate_writes, found.refused_writes) == (2, 0)
 
 
-def test_what_the_old_primary_takes_after_the_promotion_is_counted() -> None:
+def test_split_brain_writes_are_counted() -> None:
     pinned = log((10.1, 10.3, "db1"), first=3)
     found = measure(history(usual(), pinned=pinned))
     assert len(found.old_primary) == 19, "those that began before it do not count"
@@ -161,7 +163,7 @@ def test_read_recovery(reads: list[tuple[float, float, Outcome]], expected: floa
     assert found == (expected if expected is None else pytest.approx(expected))
 
 
-def test_buckets_count_what_followers_of_the_primary_wrote() -> None:
+def test_buckets_exclude_the_client_pinned_to_the_old_primary() -> None:
     writer = log((0.0, 0.5, "db1"), (1.5, 2.0, "db2"))
     writer.append(1.9, 1.95, REFUSED)
     ledger = history(writer, pinned=log((0.0, 2.0, "db1"), first=3))
@@ -213,8 +215,8 @@ def test_in_a_drill_without_a_failover_each_interruption_counts_by_itself() -> N
     assert measure(history(writer, fails_over=False, ended_at=15.0)).write_recovery_seconds == pytest.approx(1.6)
 
 
-def test_a_pause_of_haop_itself_is_no_outage_of_the_cluster() -> None:
-    """Somebody stops haop with SIGSTOP, or its machine sleeps: all clients pause, also the one that asks nobody."""
+def test_pause_of_haop_itself_is_no_cluster_outage() -> None:
+    """haop gets SIGSTOP, or its machine sleeps: all clients pause, also the idle one that sends no query."""
     spans = ((9.0, FAULT, "db1"), (10.3, 11.0, "db2"), (13.0, END, "db2"))
 
     def paused(*lost: int) -> Ledger:

@@ -1,4 +1,4 @@
-"""When a drill says that two nodes were primary."""
+"""The drill observer's detection of two primaries."""
 
 import time
 
@@ -8,7 +8,7 @@ from haop.model.server import Role
 from haop.postgres.connection import Login
 
 
-def test_the_last_answer_of_a_dead_primary_makes_no_second_one() -> None:
+def test_last_answer_of_a_dead_primary_is_no_split_brain() -> None:
     ledger = Ledger()
     observer = Observer(ledger, {}, Login(user="postgres", password=""))
     for name in ("db1", "db1", "db2", "db2"):

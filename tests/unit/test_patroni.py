@@ -1,4 +1,4 @@
-"""What haop concludes from Patroni's answers: the standby for a switchover, and which promotion was a failover."""
+"""Decisions from Patroni's answers: the standby for a switchover, and which promotion was a failover."""
 
 from datetime import UTC, datetime
 
@@ -10,17 +10,17 @@ from haop.project import Event
 from haop.project.audit import promotions
 from tests.observed import cluster, primary, standby, stopped
 
-WHOLE = cluster(primary("db1"), standby("db2"), standby("db3"))
+HEALTHY = cluster(primary("db1"), standby("db2"), standby("db3"))
 STARTING = cluster(primary("db1"), standby("db2", receiver=None), standby("db3"))
 STOPPED = cluster(primary("db1"), stopped("db2"), standby("db3"))
 PAUSED = cluster(primary("db1"), standby("db2", receiver=None, replay_awaits="RecoveryPause"), standby("db3"))
 
 
 @pytest.mark.parametrize(("status", "db2", "sync", "expected"), [
-    (WHOLE, {"role": "quorum_standby"}, True, {"db2"}),
-    (WHOLE, {"role": "replica"}, True, set()),
-    (WHOLE, {"role": "replica"}, False, {"db2"}),
-    (WHOLE, {"role": "replica", "tags": {"nofailover": True}}, False, set()),
+    (HEALTHY, {"role": "quorum_standby"}, True, {"db2"}),
+    (HEALTHY, {"role": "replica"}, True, set()),
+    (HEALTHY, {"role": "replica"}, False, {"db2"}),
+    (HEALTHY, {"role": "replica", "tags": {"nofailover": True}}, False, set()),
     (STARTING, {"role": "quorum_standby"}, True, set()),
 ])  # fmt: skip
 def test_a_standby_is_ready_if_it_streams_and_patroni_would_promote_it(status, db2, sync, expected):
@@ -28,23 +28,23 @@ def test_a_standby_is_ready_if_it_streams_and_patroni_would_promote_it(status, d
 
 
 @pytest.mark.parametrize(("status", "found", "to", "expected"), [
-    (WHOLE, {"db3"}, None, False),
-    (WHOLE, {"db3"}, "db2", True),
-    (WHOLE, set(), None, True),
-    (WHOLE, set(), "db1", False),
+    (HEALTHY, {"db3"}, None, False),
+    (HEALTHY, {"db3"}, "db2", True),
+    (HEALTHY, set(), None, True),
+    (HEALTHY, set(), "db1", False),
     (STARTING, {"db3"}, None, True),
     (STOPPED, {"db3"}, None, False),
     (STOPPED, {"db3"}, "db2", False),
     (PAUSED, {"db3"}, "db2", False),
     (cluster(stopped("db1"), standby("db2", receiver=None)), set(), None, False),
 ])  # fmt: skip
-def test_a_switchover_waits_only_for_what_is_about_to_happen(status, found, to, expected):
+def test_switchover_waits_only_for_a_standby_that_will_be_ready(status, found, to, expected):
     assert is_worth_waiting(status, found, to) is expected
 
 
 @pytest.mark.parametrize("name", ["db2", "db3"])
 def test_a_switchover_prefers_the_standby_that_is_ready(name):
-    assert choose(WHOLE, None, {name}).new == name
+    assert choose(HEALTHY, None, {name}).new == name
 
 
 def at(minute):

@@ -1,4 +1,4 @@
-"""What haop is installed with: pinned by hash as pyproject.toml asks for it, and named in the bill of materials."""
+"""haop's dependencies: pinned by hash, consistent with pyproject.toml, and listed in the SBOM."""
 
 import json
 import re
@@ -26,15 +26,15 @@ def wanted(source: str) -> list[Requirement]:
 
 
 def pins(file: str) -> list[tuple[Requirement, str]]:
-    """Each with what follows it: its hashes."""
+    """Each pinned requirement with its hashes."""
     text = (ROOT / file).read_text().replace("\\\n", " ")
     lines = [line.partition(" --hash=") for line in text.splitlines() if line and line.lstrip()[0] != "#"]
     return [(Requirement(requirement), hashes) for requirement, _, hashes in lines]
 
 
 @pytest.mark.parametrize("source", PINNED)
-def test_all_that_is_asked_for_is_pinned_by_hash(source: str) -> None:
-    """Else: make lock."""
+def test_every_dependency_is_pinned_by_hash(source: str) -> None:
+    """If this fails, run `make lock`."""
     found = pins(PINNED[source])
     assert all(re.match(r"sha256:[0-9a-f]{64}", hashes) for _, hashes in found)
     for requirement in wanted(source):
@@ -43,7 +43,7 @@ def test_all_that_is_asked_for_is_pinned_by_hash(source: str) -> None:
         assert all(requirement.specifier.contains(version) for version in versions), requirement
 
 
-def test_the_bill_of_materials_has_what_is_pinned() -> None:
+def test_sbom_lists_the_pinned_dependencies() -> None:
     bill = json.loads((ROOT / "sbom.cdx.json").read_text())["components"]
     named = {(canonicalize_name(part["name"]), part["version"]) for part in bill}
     here = {(pin.name, str(pin.specifier)[2:], str(pin.marker)) for pin, _ in pins("requirements.txt")}

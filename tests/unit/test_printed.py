@@ -1,4 +1,4 @@
-"""What a restored copy prints is read the same, wherever its pieces end."""
+"""The table dump of a restored copy is parsed the same, wherever its chunks end."""
 
 import json
 
@@ -19,12 +19,12 @@ def read(text: bytes, size: int) -> list[bytes]:
     return found
 
 
-def test_pieces_of_any_size_give_the_same_tables() -> None:
+def test_chunk_size_does_not_change_the_tables() -> None:
     for size in range(1, len(TEXT) + 1):
         assert read(TEXT, size) == [b"ab\n", b"cd", *TABLES]
 
 
-def test_a_text_that_is_cut_anywhere_is_an_error() -> None:
+def test_truncated_dump_is_an_error() -> None:
     for end in range(len(TEXT)):
         with pytest.raises(HaopError, match="has ended before"):
             read(TEXT[:end], 7)

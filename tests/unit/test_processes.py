@@ -1,4 +1,4 @@
-"""What ending a server's processes costs, and that it is done in any case."""
+"""Killing a server's processes: its cost, and that it always completes."""
 
 import os
 from pathlib import Path
@@ -13,19 +13,19 @@ from tests.clock import FakeClock
 
 
 class Orphans(FakeClock):
-    """Sessions without a postmaster. Each look at one is counted; one of them ends in each pause."""
+    """Backends without a postmaster. Each inspection is counted; one backend exits in each pause."""
 
     def __init__(self, count: int, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__()
         self.living = list(range(1, count + 1))
         self.killed: list[int] = []
-        self.looks = 0
+        self.inspections = 0
         monkeypatch.setattr(processes, "_pids", lambda: list(range(1, count + 1)))
         monkeypatch.setattr(processes, "_works_in", self._works_in)
         monkeypatch.setattr(processes, "_kill_server", self._kill)
 
     def _works_in(self, pid: int, _folder: object) -> bool:
-        self.looks += 1
+        self.inspections += 1
         return pid in self.living
 
     def _kill(self, pid: int, _folder: object, _user: int) -> bool:
@@ -37,22 +37,18 @@ class Orphans(FakeClock):
         self.living.pop(0)
 
 
-def test_four_times_as_many_orphans_cost_four_times_as_many_looks(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    looks = []
+def test_killing_orphans_takes_linear_time(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    inspections = []
     for count in (100, 400):
         orphans = Orphans(count, monkeypatch)
         processes.end_all(tmp_path, os.getuid(), clock=orphans)
         assert orphans.living == []
         assert orphans.killed == list(range(1, count + 1)), "each is signalled once"
-        looks.append(orphans.looks)
-    assert looks[1] < 5 * looks[0]
+        inspections.append(orphans.inspections)
+    assert inspections[1] < 5 * inspections[0]
 
 
-def test_who_ends_a_server_goes_ahead_of_others_until_that_is_done(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_kill_runs_with_realtime_priority_and_restores_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     asked = []
     monkeypatch.setattr(os, "sched_setscheduler", lambda _pid, policy, _param: asked.append(policy))
     orphans = Orphans(1, monkeypatch)
@@ -61,9 +57,7 @@ def test_who_ends_a_server_goes_ahead_of_others_until_that_is_done(
     assert asked == [os.SCHED_FIFO, os.sched_getscheduler(0)]
 
 
-def test_where_it_may_not_go_ahead_a_server_is_ended_all_the_same(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_kill_works_without_realtime_permission(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def refuse(*_: object) -> None:
         raise PermissionError
 
@@ -73,10 +67,10 @@ def test_where_it_may_not_go_ahead_a_server_is_ended_all_the_same(
     assert orphans.living == []
 
 
-@pytest.mark.skipif(not processes.HAS_PROC, reason="only there the kernel tells what no clock changes")
-def test_a_node_is_found_again_though_the_clock_was_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.skipif(not processes.HAS_PROC, reason="only /proc has a start time that is independent of the clock")
+def test_recorded_process_is_found_after_a_clock_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     record, me = tmp_path / "processes" / "db1.json", RunAs("me", os.getuid(), os.getgid())
     processes.remember(record, os.getpid())
-    monkeypatch.setattr(psutil._pslinux, "boot_time", lambda: 1.0)  # what psutil counts from moves with the clock
+    monkeypatch.setattr(psutil._pslinux, "boot_time", lambda: 1.0)  # psutil's boot time moves with the clock
     assert (found := processes.recorded(record, me))
     assert found.pid == os.getpid()

@@ -1,4 +1,4 @@
-"""What runs differently than at the last `haop up` is said: a project's folder is code."""
+"""Programs that have changed since the last `haop up` are reported: a project's folder is code."""
 
 from pathlib import Path
 
@@ -15,31 +15,31 @@ def edited(project: Project, before: str, after: str) -> Project:
     return load(project.root)
 
 
-def test_each_program_that_differs_is_named_with_what_it_was(folder: Path) -> None:
+def test_changed_program_is_reported_with_its_former_value(folder: Path) -> None:
     project = support.make_project(folder / "shop").project
     assert render.changes(project) == ()
     render.remember_programs(project)
     assert render.changes(project) == ()
     changed = edited(project, "[postgres.parameters]", '[postgres.parameters]\nshared_preload_libraries = "evil"')
     changed = edited(changed, "# bindir = ", 'bindir = "/tmp/bin"  # ')
-    told = render.changes(changed)
-    assert [line.partition("; ")[0] for line in told] == [
+    changes = render.changes(changed)
+    assert [line.partition("; ")[0] for line in changes] == [
         "local.bindir is /tmp/bin",
         "postgres.parameters.shared_preload_libraries is evil",
     ]
-    assert all("it was not set at the last haop up (" in line for line in told)
+    assert all("it was not set at the last haop up (" in line for line in changes)
     render.remember_programs(changed)
     assert render.changes(changed) == ()
 
 
-def test_a_record_that_cannot_be_read_says_nothing(folder: Path) -> None:
+def test_unreadable_record_reports_no_change(folder: Path) -> None:
     project = support.make_project(folder / "shop").project
     for text in ("", "[]", '{"programs": 3, "by": "x", "at": "y"}'):
         (project.state / "programs.json").write_text(text)
         assert render.changes(project) == ()
 
 
-def test_a_dump_among_the_scripts_is_not_read_to_its_end(folder: Path) -> None:
+def test_checksum_does_not_read_a_whole_dump(folder: Path) -> None:
     with (folder / "dump.sql").open("wb") as dump:
         dump.truncate(2**40)  # a hole: no disk is that large
     before = render._checksum(folder)

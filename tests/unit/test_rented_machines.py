@@ -34,12 +34,12 @@ def test_only_a_file_without_allow_admits_every_address(more, networks):
     assert admission.named(spec(more).places) == networks
 
 
-def test_the_name_of_a_host_is_not_left_to_reverse_lookups():
+def test_host_names_are_not_put_into_pg_hba():
     places = ClusterSpec.from_toml(changed("hosts", address="h1.example") | {"patroni": {"allow": []}}).places
     assert admission.named(places) == ("samehost", *HOSTS[1:])
 
 
-def test_a_new_project_names_no_other_network(tmp_path):
+def test_new_project_allows_no_other_network(tmp_path):
     wishes = InitOptions(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
     written = rendering.project(specification(tmp_path, wishes, "hosts"))["haop.toml"]
     assert tomllib.loads(written)["patroni"]["allow"] == []
@@ -58,12 +58,12 @@ def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
     assert admission.current(admission.merged(lists, seen, spec().places, "now"), "now") == expected
 
 
-def test_one_failed_ssh_call_takes_no_address_away():
+def test_failed_ssh_call_removes_no_address():
     before = {"host 10.0.0.1": Entry(("10.0.0.1/32", "10.0.0.101/32"), "now"), "ana": Entry(("10.1.0.1/32",), "now")}
     assert admission.merged([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().places, "now") == before
 
 
-def test_a_former_address_leaves_the_settings():
+def test_former_address_is_removed_from_pg_hba():
     places, settings = spec("[patroni]\nallow = []").places, json.dumps({"postgresql": {"pg_hba": ["local"]}})
     settings = admission.applied(admission.applied(settings, {"ana": ANA}, places), {"ana": BOB}, places)
     first, *added = json.loads(settings)["postgresql"]["pg_hba"]
@@ -76,7 +76,7 @@ def test_a_former_address_leaves_the_settings():
     ("hostname 10.0.0.1\nproxyjump gate", False),
     ("hostname 10.0.0.1\nproxycommand nc %h %p", False),
 ])  # fmt: skip
-def test_sshd_is_believed_only_if_ssh_takes_the_way_of_the_clients(settings, direct):
+def test_client_address_from_sshd_is_trusted_only_for_direct_connections(settings, direct):
     assert is_direct(settings, {"10.0.0.1"}) is direct
 
 
@@ -107,7 +107,7 @@ def test_the_firewall_of_a_host_has_its_own_ports(more, host, line):
     ("debian", "12", "Python 3.9.2", 999, "that needs Python 3.11 or newer, and it has Python 3.9.2"),
     ("debian", "12", "", 1000, "its user postgres has the number 1000, not 999"),
 ])  # fmt: skip
-def test_why_patroni_would_not_run_in_an_image(system, release, python, user, reason):
+def test_base_image_unsuitable_for_patroni_is_explained(system, release, python, user, reason):
     assert obstacle(f"/usr/bin/apt-get\nsystem={system}\nrelease={release}\npython={python}\nuser={user}") == reason
 
 

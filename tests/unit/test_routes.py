@@ -1,4 +1,4 @@
-"""A route's circuit breaker: what it asks of which host, when it is down, and what brings it back.
+"""A route's circuit breaker: which hosts it tries, when it is down, and how it recovers.
 
 The opener is a fake: real servers cannot be made to refuse in a given order (tests/django has them).
 """
@@ -19,7 +19,7 @@ from haop.system.waiting import wait_until
 
 HOSTS = (("db1", "5432"), ("db2", "5432"))
 PRIMARY, STANDBY, GONE, FULL, LOCKED, HUNG = "primary", "standby", "gone", "full", "locked", "hung"
-SAYS = {
+ERRORS = {
     GONE: 'connection failed: connection to server at "db1" failed: Connection refused',
     FULL: "FATAL:  lo siento, ya tenemos demasiados clientes",
     LOCKED: 'FATAL:  password authentication failed for user "shop"',
@@ -36,8 +36,8 @@ class Link:
 
 
 @dataclass
-class World:
-    """Servers by name, and what was asked of them."""
+class FakeServers:
+    """The state of each server, and the connection attempts that it received."""
 
     db1: str = PRIMARY
     db2: str = STANDBY
@@ -49,8 +49,8 @@ class World:
         state = getattr(self, host)
         if state == HUNG:
             raise psycopg.errors.ConnectionTimeout("connection timeout expired")
-        if state in SAYS:
-            raise (psycopg.OperationalError if state == GONE else ConnectionDenied)(SAYS[state])
+        if state in ERRORS:
+            raise (psycopg.OperationalError if state == GONE else ConnectionDenied)(ERRORS[state])
         if session == READ_WRITE and state == STANDBY:
             raise psycopg.OperationalError("connection failed: session is read-only")
         if session == "standby" and state == PRIMARY:
@@ -59,178 +59,178 @@ class World:
 
 
 def route(wants: str) -> tuple[Route, list[Down | None]]:
-    """One of this test alone, that the background knows; and each change of it, None where it is back."""
+    """A fresh route that the background threads retry, and the list of its changes: None when it is up again."""
     made = ROUTES.get(HOSTS, wants, object())
-    told: list[Down | None] = []
-    made.watchers["test"] = Watcher(lambda now, _: told.append(now), lambda _: None)
+    changes: list[Down | None] = []
+    made.watchers["test"] = Watcher(lambda now, _: changes.append(now), lambda _: None)
     MADE.append(made)
-    return made, told
+    return made, changes
 
 
 MADE: list[Route] = []
 
 
 @pytest.fixture(autouse=True)
-def _forgotten() -> Iterator[None]:
+def _reset_routes() -> Iterator[None]:
     yield
     while MADE:
-        MADE.pop().reset()  # else the background would go on trying
+        MADE.pop().reset()  # else the background threads would keep retrying
 
 
-def test_writes_go_to_the_primary_and_begin_where_it_was_last() -> None:
-    world, (writes, told) = World(db1=STANDBY, db2=PRIMARY), route(READ_WRITE)
-    assert writes.connect(world.open).host == "db2"
-    assert writes.connect(world.open).host == "db2"
-    assert world.asked == [("db1", READ_WRITE), ("db2", READ_WRITE), ("db2", READ_WRITE)]
-    assert (told, writes.unreachable) == ([], {})
+def test_writes_try_the_last_primary_first() -> None:
+    servers, (writes, changes) = FakeServers(db1=STANDBY, db2=PRIMARY), route(READ_WRITE)
+    assert writes.connect(servers.open).host == "db2"
+    assert writes.connect(servers.open).host == "db2"
+    assert servers.asked == [("db1", READ_WRITE), ("db2", READ_WRITE), ("db2", READ_WRITE)]
+    assert (changes, writes.unreachable) == ([], {})
 
 
 @pytest.mark.parametrize(
     ("db1", "db2", "expected"),
     [(PRIMARY, STANDBY, "db2"), (STANDBY, PRIMARY, "db1"), (PRIMARY, GONE, "db1"), (GONE, PRIMARY, "db2")],
 )
-def test_reads_prefer_a_standby_and_take_the_primary(db1: str, db2: str, expected: str) -> None:
-    world, (reads, told) = World(db1=db1, db2=db2), route(PREFER_STANDBY)
-    assert reads.connect(world.open).host == expected
-    assert told == []
+def test_reads_prefer_a_standby_and_fall_back_to_the_primary(db1: str, db2: str, expected: str) -> None:
+    servers, (reads, changes) = FakeServers(db1=db1, db2=db2), route(PREFER_STANDBY)
+    assert reads.connect(servers.open).host == expected
+    assert changes == []
 
 
-def test_a_host_that_does_not_answer_is_asked_once() -> None:
-    world, (writes, _) = World(db1=GONE, db2=PRIMARY), route(READ_WRITE)
+def test_unreachable_host_is_tried_once() -> None:
+    servers, (writes, _) = FakeServers(db1=GONE, db2=PRIMARY), route(READ_WRITE)
     for _ in range(5):
-        assert writes.connect(world.open).host == "db2"
-    assert [host for host, session in world.asked if session == READ_WRITE].count("db1") == 1
-    world.db1 = STANDBY
+        assert writes.connect(servers.open).host == "db2"
+    assert [host for host, session in servers.asked if session == READ_WRITE].count("db1") == 1
+    servers.db1 = STANDBY
     wait_until(lambda: not writes.unreachable, deadline=10, waiting_for="the background to reach it")
 
 
-def test_connections_to_a_host_that_is_late_twice_are_of_no_use_until_it_answers() -> None:
-    world, (writes, _) = World(db1=HUNG, db2=PRIMARY), route(READ_WRITE)
-    assert writes.connect(world.open).host == "db2"
+def test_host_that_times_out_twice_counts_as_hanging() -> None:
+    servers, (writes, _) = FakeServers(db1=HUNG, db2=PRIMARY), route(READ_WRITE)
+    assert writes.connect(servers.open).host == "db2"
     wait_until(lambda: HOSTS[0] in ROUTES.hanging, deadline=10, waiting_for="it to be late once more")
-    world.db1 = STANDBY
+    servers.db1 = STANDBY
     wait_until(lambda: HOSTS[0] not in ROUTES.hanging, deadline=10, waiting_for="the background to reach it")
 
 
 def test_an_unreachable_host_is_tried_before_a_route_is_down() -> None:
     """It may have come back a moment ago."""
-    world, (reads, told) = World(db1=PRIMARY, db2=GONE), route(PREFER_STANDBY)
-    assert reads.connect(world.open).host == "db1"
-    reads.retry_unreachable = lambda: None  # type: ignore[method-assign]  # the background has not come to it
-    world.db1, world.db2 = GONE, STANDBY
-    assert reads.connect(world.open).host == "db2"
-    assert (told, list(reads.unreachable)) == ([], [0])
+    servers, (reads, changes) = FakeServers(db1=PRIMARY, db2=GONE), route(PREFER_STANDBY)
+    assert reads.connect(servers.open).host == "db1"
+    reads.retry_unreachable = lambda: None  # type: ignore[method-assign]  # no background retry yet
+    servers.db1, servers.db2 = GONE, STANDBY
+    assert reads.connect(servers.open).host == "db2"
+    assert (changes, list(reads.unreachable)) == ([], [0])
 
 
-def test_without_a_primary_it_fails_at_once_and_comes_back_by_itself() -> None:
-    world, (writes, told) = World(db1=GONE, db2=STANDBY), route(READ_WRITE)
+def test_route_without_a_primary_fails_fast_and_recovers() -> None:
+    servers, (writes, changes) = FakeServers(db1=GONE, db2=STANDBY), route(READ_WRITE)
     with pytest.raises(RouteDown, match=r"no primary: db1:5432: .*Connection refused; db2:5432: .*read-only"):
-        writes.connect(world.open)
-    before = len([session for _, session in world.asked if session == READ_WRITE])
+        writes.connect(servers.open)
+    before = len([session for _, session in servers.asked if session == READ_WRITE])
     begun = time.monotonic()
     for _ in range(100):
         with pytest.raises(RouteDown):
-            writes.connect(world.open)
+            writes.connect(servers.open)
     assert time.monotonic() - begun < 5, "no attempt is made"
     assert before == 2
-    world.db2 = PRIMARY
+    servers.db2 = PRIMARY
     wait_until(lambda: writes.down is None, deadline=10, waiting_for="the background to find the primary")
-    assert writes.connect(world.open).host == "db2"
-    assert [bool(change) for change in told] == [True, False], "each change is told once"
+    assert writes.connect(servers.open).host == "db2"
+    assert [bool(change) for change in changes] == [True, False], "each change is reported once"
 
 
 @pytest.mark.parametrize("state", [FULL, LOCKED])
-def test_a_server_that_refuses_this_client_is_no_outage(state: str) -> None:
-    world, (writes, told) = World(db1=state, db2=STANDBY), route(READ_WRITE)
+def test_denied_connection_is_no_outage(state: str) -> None:
+    servers, (writes, changes) = FakeServers(db1=state, db2=STANDBY), route(READ_WRITE)
     with pytest.raises(psycopg.OperationalError) as refused:
-        writes.connect(world.open)
+        writes.connect(servers.open)
     assert not isinstance(refused.value, RouteDown)
-    assert (told, writes.down, writes.unreachable) == ([], None, {})
+    assert (changes, writes.down, writes.unreachable) == ([], None, {})
 
 
-def test_after_a_connection_was_lost_the_other_host_is_asked_first() -> None:
-    world, (writes, _) = World(), route(READ_WRITE)
-    assert writes.connect(world.open).host == "db1"
+def test_other_host_is_tried_first_after_a_lost_connection() -> None:
+    servers, (writes, _) = FakeServers(), route(READ_WRITE)
+    assert writes.connect(servers.open).host == "db1"
     writes.connection_lost(("db1", "5432"))
-    world.db1, world.db2 = GONE, PRIMARY
-    world.asked.clear()
-    assert writes.connect(world.open).host == "db2"
-    assert world.asked == [("db2", READ_WRITE)]
+    servers.db1, servers.db2 = GONE, PRIMARY
+    servers.asked.clear()
+    assert writes.connect(servers.open).host == "db2"
+    assert servers.asked == [("db2", READ_WRITE)]
 
 
-def test_an_attempt_that_ends_after_a_better_one_says_nothing() -> None:
-    """It began while nobody served; somebody else has been served meanwhile."""
-    world, (writes, told) = World(db1=GONE, db2=STANDBY), route(READ_WRITE)
+def test_stale_failure_does_not_mark_the_route_down() -> None:
+    """The attempt began while no server was usable; another thread has connected since."""
+    servers, (writes, changes) = FakeServers(db1=GONE, db2=STANDBY), route(READ_WRITE)
 
     def late(place: Mapping[str, str]) -> Link:
-        if place["host"] == "db2" and world.db2 == STANDBY:
-            world.db2 = PRIMARY
-            assert writes.connect(world.open).host == "db2"
+        if place["host"] == "db2" and servers.db2 == STANDBY:
+            servers.db2 = PRIMARY
+            assert writes.connect(servers.open).host == "db2"
             raise psycopg.OperationalError("server closed the connection unexpectedly")
-        return world.open(place)
+        return servers.open(place)
 
     assert writes.connect(late).host == "db2"
-    assert told == []
+    assert changes == []
 
 
 def test_many_threads_see_one_change() -> None:
-    world, (writes, told) = World(db1=GONE, db2=GONE), route(READ_WRITE)
+    servers, (writes, changes) = FakeServers(db1=GONE, db2=GONE), route(READ_WRITE)
 
     def ask() -> None:
         with pytest.raises(psycopg.OperationalError):
-            writes.connect(world.open)
+            writes.connect(servers.open)
 
     threads = [threading.Thread(target=ask) for _ in range(20)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert len(told) == 1
-    world.db1 = PRIMARY
+    assert len(changes) == 1
+    servers.db1 = PRIMARY
     wait_until(
         lambda: writes.down is None and not writes.unreachable.get(0), deadline=10, waiting_for="it to come back"
     )
-    world.db2 = STANDBY
-    wait_until(lambda: not writes.unreachable, deadline=10, waiting_for="everybody to be reached")
+    servers.db2 = STANDBY
+    wait_until(lambda: not writes.unreachable, deadline=10, waiting_for="all hosts to be reached")
 
 
 def test_a_change_is_logged_once_and_sent_as_a_signal(caplog: pytest.LogCaptureFixture) -> None:
-    world, (writes, _) = World(db1=GONE, db2=STANDBY), route(READ_WRITE)
-    heard: list[dict[str, object]] = []
+    servers, (writes, _) = FakeServers(db1=GONE, db2=STANDBY), route(READ_WRITE)
+    signals: list[dict[str, object]] = []
 
-    def hear(sender: object, alias: str, **told: object) -> None:
-        heard.append({"alias": alias, "up": told["up"], "seconds": told["seconds"]})
+    def receiver(sender: object, alias: str, **details: object) -> None:
+        signals.append({"alias": alias, "up": details["up"], "seconds": details["seconds"]})
 
     watch.report_changes("default", writes, lambda: None)
-    database_state_changed.connect(hear)
+    database_state_changed.connect(receiver)
     try:
         with caplog.at_level("INFO", logger="haop.django"):
             for _ in range(3):
                 with pytest.raises(RouteDown):
-                    writes.connect(world.open)
-            world.db2 = PRIMARY
-            wait_until(lambda: len(heard) == 2, deadline=10, waiting_for="both changes to be told")
+                    writes.connect(servers.open)
+            servers.db2 = PRIMARY
+            wait_until(lambda: len(signals) == 2, deadline=10, waiting_for="both changes to be signalled")
     finally:
-        database_state_changed.disconnect(hear)
-    assert heard[0] == {"alias": "default", "up": False, "seconds": None}
-    assert (heard[1]["up"], isinstance(heard[1]["seconds"], float)) == (True, True)
-    told = [record for record in caplog.records if record.name == "haop.django"]
-    assert [(record.levelname, vars(record)["alias"], vars(record)["up"]) for record in told] == [
+        database_state_changed.disconnect(receiver)
+    assert signals[0] == {"alias": "default", "up": False, "seconds": None}
+    assert (signals[1]["up"], isinstance(signals[1]["seconds"], float)) == (True, True)
+    records = [record for record in caplog.records if record.name == "haop.django"]
+    assert [(record.levelname, vars(record)["alias"], vars(record)["up"]) for record in records] == [
         ("WARNING", "default", False),
         ("WARNING", "default", True),
     ]
-    assert "Connection refused" in vars(told[0])["reason"]
+    assert "Connection refused" in vars(records[0])["reason"]
 
 
-def test_a_trial_that_is_late_does_not_condemn_who_answers_by_now() -> None:
-    """It began while the network was cut; a request has got through since."""
-    world, (writes, _), late = World(), route(READ_WRITE), threading.Event()
+def test_stale_timeout_does_not_mark_a_host_as_hanging() -> None:
+    """The background attempt began while the network was cut; a request has connected since."""
+    servers, (writes, _), late = FakeServers(), route(READ_WRITE), threading.Event()
 
     def open_(place: Mapping[str, str]) -> Link:
         if place["target_session_attrs"] == "any" and not late.is_set():
             late.wait(10)
             raise psycopg.errors.ConnectionTimeout("connection timeout expired")
-        return world.open(place)
+        return servers.open(place)
 
     writes.connect(open_)
     writes.mark_hanging(0, "it does not answer")

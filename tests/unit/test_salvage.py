@@ -1,4 +1,4 @@
-"""What is told of a salvage."""
+"""The summary of a salvage."""
 
 from dataclasses import replace
 
@@ -10,18 +10,18 @@ ALL = Salvage(
 )
 
 
-def test_everything_was_replayed() -> None:
+def test_complete_salvage() -> None:
     assert (ALL.complete, ALL.bytes, ALL.missing_bytes) == (True, 256, 0)
     assert ALL.summary == "salvaged 256 bytes of WAL of db1, 0/3000000 to 0/3000100, in 0.12 s"
 
 
-def test_nothing_was_missing() -> None:
+def test_salvage_with_nothing_to_copy() -> None:
     none = replace(ALL, end=Lsn(0x2FFFFF8), reached=ALL.begin)
     assert (none.complete, none.bytes, none.missing_bytes) == (True, 0, 0)
     assert none.summary == "db2 already had all WAL of db1"
 
 
-def test_a_part_is_missing() -> None:
+def test_partial_salvage_names_the_missing_wal() -> None:
     part = replace(ALL, reached=Lsn(0x3000040), trouble="no progress in 15 s")
     assert (part.complete, part.bytes, part.missing_bytes) == (False, 64, 192)
     assert part.summary == (
@@ -30,9 +30,9 @@ def test_a_part_is_missing() -> None:
     )
 
 
-def test_nobody_can_tell_how_much_is_missing() -> None:
+def test_salvage_with_unknown_end_of_wal() -> None:
     unread = replace(ALL, end=None, reached=ALL.begin, trouble="it is gone")
     assert (unread.complete, unread.bytes, unread.missing_bytes) == (False, 0, None)
     assert unread.summary == "WAL after 0/3000000 may be missing on db2 (it would be in pg_wal of db1): it is gone"
-    nobodys = replace(unread, node=None)
-    assert nobodys.summary == "WAL after 0/3000000 may be missing on db2: it is gone"
+    without_node = replace(unread, node=None)
+    assert without_node.summary == "WAL after 0/3000000 may be missing on db2: it is gone"

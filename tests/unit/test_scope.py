@@ -1,4 +1,4 @@
-"""Who is a client of their own: each request, each task of a worker, and none that another waits for."""
+"""The Django kit's client state: separate for each request and each task, and shared by a nested task."""
 
 from collections.abc import Generator
 
@@ -8,8 +8,8 @@ from haop.django.outages import RouteDown, is_outage
 from haop.django.scope import UNKNOWN, asks_replica, begin_request, scope, task, task_begins, task_ends, use_replica
 
 
-def test_each_task_of_a_worker_is_a_client_of_its_own() -> None:
-    with task():  # of the test's own, so that others do not notice
+def test_each_worker_task_has_its_own_state() -> None:
+    with task():  # isolates this test from the others
         scope().running = 0
         for _ in range(3):
             task_begins()
@@ -18,7 +18,7 @@ def test_each_task_of_a_worker_is_a_client_of_its_own() -> None:
             task_ends()
 
 
-def test_a_task_that_another_waits_for_is_its_part() -> None:
+def test_nested_task_shares_the_state_of_its_caller() -> None:
     with task():
         scope().wrote = True
         task_begins(sender="called at once, and not queued")
@@ -27,7 +27,7 @@ def test_a_task_that_another_waits_for_is_its_part() -> None:
         assert scope().wrote
 
 
-def test_a_request_within_a_task_does_not_last() -> None:
+def test_request_state_does_not_leak_into_the_next_task() -> None:
     with task():
         scope().running = 0
         task_begins()
@@ -38,13 +38,13 @@ def test_a_request_within_a_task_does_not_last() -> None:
         assert not scope().wrote
 
 
-def test_a_client_whose_writes_nobody_could_place_is_remembered() -> None:
+def test_unknown_write_position_is_remembered() -> None:
     with task():
         assert (begin_request(UNKNOWN).position_unknown, scope().written) == (True, None)
         assert (begin_request("0/1").position_unknown, scope().written) == (False, "0/1")
 
 
-def test_generators_that_end_in_another_order_keep_nobody_at_the_standby() -> None:
+def test_use_replica_in_interleaved_generators_does_not_leak() -> None:
     def rows() -> Generator[int, None, None]:
         with use_replica():
             yield 1
@@ -58,7 +58,7 @@ def test_generators_that_end_in_another_order_keep_nobody_at_the_standby() -> No
         assert not asks_replica()
 
 
-def test_a_fault_that_is_met_while_an_outage_is_handled_is_none() -> None:
+def test_error_raised_while_handling_an_outage_is_no_outage() -> None:
     duplicate = IntegrityError("duplicate key")
     duplicate.__context__ = RouteDown("no primary")
     assert not is_outage(duplicate)

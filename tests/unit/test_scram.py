@@ -1,4 +1,4 @@
-"""Verifiers beside those that libpq makes of the same passwords."""
+"""haop's SCRAM verifiers, compared with those that libpq computes for the same passwords."""
 
 import psycopg
 import pytest
@@ -16,7 +16,7 @@ def libpq() -> psycopg.pq.abc.PGconn:
     ["plain", "@/%+ &=?#", "sch\u00f6n", "\u2168", "soft\u00adhyphen", "wide\u3000space", "zero\u200bwidth", "\u00ad",
      "bell\u0007\u00e9", "\u0627\u0031", "\u0627a\u0627", "\u0627\u0628", "\U0001f600\u2168", "private\ue000\u2168"],
 )  # fmt: skip
-def test_a_password_is_prepared_as_libpq_prepares_it(libpq: psycopg.pq.abc.PGconn, password: str) -> None:
+def test_saslprep_matches_libpq(libpq: psycopg.pq.abc.PGconn, password: str) -> None:
     theirs = libpq.encrypt_password(password.encode(), b"shop", b"scram-sha-256").decode()
     assert is_verifier(theirs)
     assert matches(theirs, "shop", password)

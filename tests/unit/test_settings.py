@@ -9,7 +9,7 @@ RAISED, LOWERED = Pending("max_connections", "100", "200"), Pending("max_worker_
 OTHER = Pending("shared_buffers", "128MB", "64MB")
 
 
-def of(*pending: Pending, outdated: tuple[str, ...] = ()) -> Restarts:
+def restarts_for(*pending: Pending, outdated: tuple[str, ...] = ()) -> Restarts:
     return Restarts(settings={"db1": pending, "db2": pending}, outdated=outdated)
 
 
@@ -28,32 +28,32 @@ def of(*pending: Pending, outdated: tuple[str, ...] = ()) -> Restarts:
         (Pending("max_replication_slots", "22", "10"), False),  # a standby may have less of it
     ],
 )
-def test_what_the_primary_must_have_first(setting: Pending, lowered: bool) -> None:
+def test_lowered_hot_standby_parameter_is_detected(setting: Pending, lowered: bool) -> None:
     assert setting.lowered is lowered
 
 
 @pytest.mark.parametrize(
     ("waiting", "primary_first", "lowers", "anything"),
     [
-        (of(), False, False, False),
-        (of(RAISED), False, False, True),
-        (of(OTHER), False, False, True),
-        (of(LOWERED), True, True, True),
-        (of(LOWERED, RAISED), False, True, True),
-        (of(LOWERED, OTHER), False, True, True),
-        (of(LOWERED, outdated=("db1", "db2")), False, True, True),
-        (of(LOWERED, outdated=("web",)), True, True, True),
-        (of(outdated=("web",)), False, False, True),
+        (restarts_for(), False, False, False),
+        (restarts_for(RAISED), False, False, True),
+        (restarts_for(OTHER), False, False, True),
+        (restarts_for(LOWERED), True, True, True),
+        (restarts_for(LOWERED, RAISED), False, True, True),
+        (restarts_for(LOWERED, OTHER), False, True, True),
+        (restarts_for(LOWERED, outdated=("db1", "db2")), False, True, True),
+        (restarts_for(LOWERED, outdated=("web",)), True, True, True),
+        (restarts_for(outdated=("web",)), False, False, True),
         (Restarts(settings={"db1": (), "db2": (LOWERED,)}), True, True, True),
     ],
 )
-def test_the_primary_is_restarted_first_only_where_all_is_lowered(
+def test_primary_restarts_first_only_if_all_parameters_are_lowered(
     waiting: Restarts, primary_first: bool, lowers: bool, anything: bool
 ) -> None:
     assert (waiting.primary_first(NODES), waiting.lowers, bool(waiting)) == (primary_first, lowers, anything)
 
 
-def test_what_is_pending_names_setting_values_and_nodes() -> None:
+def test_pending_restart_summary_names_parameters_values_and_nodes() -> None:
     waiting = Restarts(settings={"db1": (RAISED,), "db2": (RAISED, OTHER)}, outdated=("web",))
     assert waiting.nodes == ("db1", "db2")
     assert waiting.summary() == (

@@ -1,4 +1,4 @@
-"""What the engine fails at for a moment only. A fake: the real one does so at instants of its own (test_engine)."""
+"""Retries of transient Docker errors. Uses a mock: real ones occur at unpredictable times (test_engine)."""
 
 from unittest.mock import Mock
 
@@ -17,32 +17,32 @@ def containers(monkeypatch: pytest.MonkeyPatch, engine: Mock) -> Containers:
     return Containers("shop", "identity", clock=FakeClock())
 
 
-def answered(code: int, says: str) -> APIError:
+def api_error(code: int, says: str) -> APIError:
     response = Response()
     response.status_code = code
     return APIError(says, response, explanation=says)
 
 
-def test_an_engine_that_fails_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transient_docker_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mock()
-    engine.pause.side_effect = [answered(500, "OCI runtime pause failed: unable to freeze: unknown"), None]
+    engine.pause.side_effect = [api_error(500, "OCI runtime pause failed: unable to freeze: unknown"), None]
     containers(monkeypatch, engine).pause("db1")
     assert engine.pause.call_count == 2
 
 
-def test_its_own_words_are_told_where_it_goes_on_failing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_persistent_docker_error_is_reported_verbatim(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mock()
     made = containers(monkeypatch, engine)
-    engine.update_container.side_effect = answered(500, "no space left on device")
+    engine.update_container.side_effect = api_error(500, "no space left on device")
     with pytest.raises(HaopError, match="cannot set the restart policy of db1: no space left on device"):
         made.set_restart("db1", "no")
     assert engine.update_container.call_count > 1
     assert made.clock.monotonic() == pytest.approx(10, abs=0.1)
 
 
-def test_a_refusal_is_told_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_docker_conflict_is_not_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mock()
-    engine.pause.side_effect = answered(409, "Container abc is not running")
+    engine.pause.side_effect = api_error(409, "Container abc is not running")
     with pytest.raises(HaopError, match="cannot pause db1: Container abc is not running"):
         containers(monkeypatch, engine).pause("db1")
     assert engine.pause.call_count == 1

@@ -1,4 +1,4 @@
-"""What chooses and judges the histories of `tests/soak`: that it can fail, above all."""
+"""The generator and the checkers of the histories in `tests/soak`; above all, that the checkers can fail."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ def kinds(problems: list[judging.Problem]) -> list[str]:
     return [problem.kind for problem in problems]
 
 
-def test_a_seed_is_a_history_and_every_second_one_is_on_compose() -> None:
+def test_seed_determines_the_history_and_half_run_on_compose() -> None:
     assert drawn(7) == drawn(7) == named("7")
     many = [drawn(seed) for seed in range(200)]
     assert sum(history.runtime == "compose" for history in many) == 100
@@ -35,12 +35,12 @@ def test_a_seed_is_a_history_and_every_second_one_is_on_compose() -> None:
     }
 
 
-def test_processes_are_not_partitioned_and_only_what_is_asked_for_happens() -> None:
+def test_local_histories_have_no_partition_and_event_kinds_can_be_chosen() -> None:
     assert not any(drawn(seed).has(Kind.PARTITION) for seed in range(0, 400, 2))
     assert all(event.kind is Kind.KILL for seed in range(20) for event in drawn(seed, (Kind.KILL,)).events)
 
 
-def test_a_shorter_history_lacks_one_event_and_its_name_repeats_it() -> None:
+def test_shrinking_drops_one_event_and_is_reproducible_by_name() -> None:
     history = drawn(1)
     ones = list(shorter(history))
     assert [len(one.events) for one in ones] == [len(history.events) - 1] * len(history.events)
@@ -49,23 +49,23 @@ def test_a_shorter_history_lacks_one_event_and_its_name_repeats_it() -> None:
     assert named("1:1").events == (history.events[1],)
 
 
-def test_a_lost_row_is_a_problem_unless_the_gap_was_told() -> None:
+def test_lost_row_is_a_problem_unless_its_wal_gap_was_reported() -> None:
     missing = judging.lost([ack(1), ack(2), ack(3)], {1, 3})
     assert [row.number for row in missing] == [2]
     assert kinds(judging.judge_loss(missing, [])) == ["lost"]
     at = missing[0].lsn
     assert kinds(judging.judge_loss(missing, [Gap(Lsn(at.position + 2**20), None)])) == ["lost"], (
-        "told of what is later"
+        "the reported gap is later"
     )
     assert kinds(judging.judge_loss(missing, [Gap(Lsn(0), Lsn(at.position - 1))])) == ["lost"], (
-        "told of what is earlier"
+        "the reported gap is earlier"
     )
     assert not judging.judge_loss(missing, [Gap(Lsn(at.position - 100), Lsn(at.position + 100))])
     assert not judging.judge_loss(missing, [Gap(at, None)])
     assert not judging.judge_loss([], [])
 
 
-def test_a_write_after_another_was_promoted_is_a_split() -> None:
+def test_write_after_another_promotion_is_split_brain() -> None:
     good = [ack(1), ack(2), ack(3, "db2", 2), ack(4, "db2", 2)]
     assert not judging.judge_split(good)
     assert kinds(judging.judge_split([*good, ack(5)])) == ["split"]
@@ -80,7 +80,7 @@ def test_two_servers_out_of_recovery_for_more_than_a_second_overlap(until: float
     one = [sighting("db1", 0.0), sighting("db1", until)]
     other = [sighting("db2", 10.0), sighting("db2", 20.0)]
     assert kinds(judging.judge_overlap([*one, *other])) == found
-    restarted = [sighting("db1", 0.0), sighting("db1", 30.0, "b")]  # what it was in between nobody knows
+    restarted = [sighting("db1", 0.0), sighting("db1", 30.0, "b")]  # its role in between is unknown
     assert not judging.judge_overlap([*restarted, *other])
 
 
@@ -90,7 +90,7 @@ def test_a_standby_with_rows_of_its_own_has_diverged() -> None:
     assert kinds(judging.judge_copies({"db1": {1, 2}, "db2": {1}}, "db1")) == ["diverged"]
 
 
-def test_what_haop_says_of_a_salvage_that_is_not_whole_is_read() -> None:
+def test_wal_gap_is_parsed_from_a_partial_salvage() -> None:
     begin, end = Lsn(2**24), Lsn(2**24 + 4096)
     salvage = Salvage(node="db1", standby="db2", begin=begin, end=end, reached=begin, seconds=0.1, trouble="damaged")
     assert judging.told(salvage.summary) == (Gap(begin, end),)
@@ -99,7 +99,7 @@ def test_what_haop_says_of_a_salvage_that_is_not_whole_is_read() -> None:
     assert not judging.told("db1 is at 0/5000148")
 
 
-def test_the_commands_of_hints_are_run_as_they_stand() -> None:
+def test_commands_are_extracted_from_hints() -> None:
     nodes = {"db1", "db2"}
     findings: list[dict[str, str | None]] = [
         {"severity": "warning", "hint": "haop up starts it"},

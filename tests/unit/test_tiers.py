@@ -1,4 +1,4 @@
-"""Which tests a run takes: markers, the slice, and a run that is resumed."""
+"""Test selection: markers, the slice, and resumed runs."""
 
 import subprocess
 import sys
@@ -23,7 +23,7 @@ def test_pure(): pass
 @pytest.mark.parametrize("runtime", ["local", "compose", "hosts"])
 def test_promise(runtime, major): pass
 
-def test_rest(): assert pathlib.Path("mended").exists()
+def test_rest(): assert pathlib.Path("fixed").exists()
 
 @pytest.mark.matrix_only
 def test_large(): pass
@@ -77,7 +77,7 @@ def test_the_longest_set_up_and_teardown_count_as_shared_fixtures():
     assert durations.measured(entries) == {"a.py": {"(shared fixtures)": 13, "t0": 4, "t1": 5, "t2": 6}}
 
 
-def ran(folder, *options):
+def run_pytest(folder, *options):
     """The exit code, and the cases that ran."""
     (folder / "test_suite.py").write_text(SUITE)
     argv = (sys.executable, "-m", "pytest", "-p", "tests.tiers.plugin", "-v", *options)
@@ -88,15 +88,15 @@ def ran(folder, *options):
 
 
 def test_markers_decide_the_tier(tmp_path):
-    assert ran(tmp_path, "--tier=quick", "--tier=local") == (0, ["pure", "promise[local-18]"])
-    assert ran(tmp_path, "--tier=patroni") == (0, ["promise[hosts-18]"])
+    assert run_pytest(tmp_path, "--tier=quick", "--tier=local") == (0, ["pure", "promise[local-18]"])
+    assert run_pytest(tmp_path, "--tier=patroni") == (0, ["promise[hosts-18]"])
     others = ["promise[local-15]", "promise[compose-15]", "promise[compose-18]", "promise[hosts-15]", "rest"]
-    assert ran(tmp_path, "--tier=slice") == (1, others)
+    assert run_pytest(tmp_path, "--tier=slice") == (1, others)
 
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
-    code, first = ran(tmp_path, "--resume=results.jsonl")
+    code, first = run_pytest(tmp_path, "--resume=results.jsonl")
     assert (code, len(first)) == (1, 9)
-    (tmp_path / "mended").touch()
-    assert ran(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
-    assert ran(tmp_path, "--resume=results.jsonl") == (0, [])
+    (tmp_path / "fixed").touch()
+    assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
+    assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])

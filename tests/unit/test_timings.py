@@ -1,4 +1,4 @@
-"""The one value that shortens waits."""
+"""HAOP_TIME_SCALE, which shortens waits."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The audit trail: read from its end, bounded, and what matters stays."""
+"""The audit trail: read from its end, bounded in size, and failovers are retained."""
 
 import json
 import threading
@@ -31,7 +31,7 @@ def _line(number: int, action: str = "up") -> str:
     return json.dumps({**values, "duration_seconds": 0.1}) + "\n"
 
 
-def test_what_is_asked_for_is_all_that_is_read(tmp_path: Path) -> None:
+def test_recent_events_are_read_without_scanning_the_file(tmp_path: Path) -> None:
     project = _project(tmp_path)
     project.state.mkdir()
     count = 200_000
@@ -49,7 +49,7 @@ def test_what_is_asked_for_is_all_that_is_read(tmp_path: Path) -> None:
     assert sum(1 for _ in project.events()) == count
 
 
-def test_the_trail_is_bounded_and_failovers_stay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_audit_trail_is_bounded_and_retains_failovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 20_000)
     project = _project(tmp_path)
     for number in range(2000):
@@ -58,29 +58,29 @@ def test_the_trail_is_bounded_and_failovers_stay(tmp_path: Path, monkeypatch: py
         )
         project.record(action, "done", at=_START + timedelta(seconds=number), detail=f"number {number}")
     assert sum(file.stat().st_size for file in project.state.glob("events.jsonl*")) < 60_000
-    told = [event.detail for event in project.events()]
-    assert {f"number {number}" for number in range(0, 2000, 50)} <= {*told}
-    assert len(told) == len({*told}), "nothing is told twice"
-    assert told == sorted(told, key=lambda detail: int(str(detail).split()[1])), "the oldest first"
-    assert told == [event.detail for event in project.newest_events()][::-1]
-    assert told[-50:] == [f"number {number}" for number in range(1950, 2000)]
+    details = [event.detail for event in project.events()]
+    assert {f"number {number}" for number in range(0, 2000, 50)} <= {*details}
+    assert len(details) == len({*details}), "no event is listed twice"
+    assert details == sorted(details, key=lambda detail: int(str(detail).split()[1])), "the oldest first"
+    assert details == [event.detail for event in project.newest_events()][::-1]
+    assert details[-50:] == [f"number {number}" for number in range(1950, 2000)]
 
 
-def test_a_rotation_that_died_in_the_middle_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_rotation_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 1000)
     project = _project(tmp_path)
     kept, last = (project.state / f"{event_log.NAME}.{number}" for number in (2, 1))
     project.state.mkdir()
-    for file in (kept, last):  # what matters of the last is kept already; it was to be replaced next
+    for file in (kept, last):  # the important events are already retained; the rotated file was to be replaced next
         file.write_text(_line(1, "failover"))
     for number in range(2, 12):
         project.record("up", "done", at=_START + timedelta(seconds=number), detail=f"number {number}")
-    told = [event.detail for event in project.events()]
-    assert told.count("number 1") == 1
-    assert told[-1] == "number 11"
+    details = [event.detail for event in project.events()]
+    assert details.count("number 1") == 1
+    assert details[-1] == "number 11"
 
 
-def test_who_writes_at_once_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_writers_lose_no_event(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 5000)
     project = _project(tmp_path)
 
@@ -93,5 +93,5 @@ def test_who_writes_at_once_loses_nothing(tmp_path: Path, monkeypatch: pytest.Mo
         writer.start()
     for writer in writers:
         writer.join()
-    told = {event.detail for event in project.events()}
-    assert {f"{writer}: {number}" for writer in range(4) for number in range(200)} == told
+    details = {event.detail for event in project.events()}
+    assert {f"{writer}: {number}" for writer in range(4) for number in range(200)} == details

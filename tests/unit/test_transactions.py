@@ -1,4 +1,4 @@
-"""Hand-made histories of transactions: what is as clients were told, and each way in which it is not."""
+"""Synthetic transaction histories: a correct one, and each kind of anomaly."""
 
 from collections import defaultdict
 from collections.abc import Callable
@@ -37,35 +37,35 @@ def read_back(ledger: Ledger, lists: Lists, number: int) -> Effects:
 
 
 @given(st.lists(st.sampled_from(Outcome), max_size=400))
-def test_what_ran_one_after_the_other_is_right(outcomes: list[Outcome]) -> None:
+def test_serial_history_has_no_anomaly(outcomes: list[Outcome]) -> None:
     ledger, lists = serial(outcomes)
     assert read_back(ledger, lists, sum(outcome is not Outcome.REFUSED for outcome in outcomes)) == Effects()
     assert measure(ledger).lost == ()
 
 
-def twice(lists: Lists) -> None:
+def duplicate(lists: Lists) -> None:
     lists[lists_of(7)[0]].append(7)
 
 
-def in_part(lists: Lists) -> None:
+def tear(lists: Lists) -> None:
     lists[lists_of(7)[1]].remove(7)
 
 
-def moved(lists: Lists) -> None:
+def reorder(lists: Lists) -> None:
     items = lists[lists_of(7)[0]]
     items.remove(7)
     items.insert(0, 7)
 
 
 @pytest.mark.parametrize(
-    ("change", "kind", "said"),
+    ("change", "kind", "reason"),
     [
-        (twice, "duplicate", "1 transactions took effect twice"),
-        (in_part, "torn", "1 transactions took effect only in part"),
-        (moved, "reordered", "transactions took effect in another order than acknowledged"),
+        (duplicate, "duplicate", "1 transactions took effect twice"),
+        (tear, "torn", "1 transactions took effect only in part"),
+        (reorder, "reordered", "transactions took effect in another order than acknowledged"),
     ],
 )
-def test_each_wrong_effect_is_found(change: Callable[[Lists], None], kind: str, said: str) -> None:
+def test_each_anomaly_is_detected(change: Callable[[Lists], None], kind: str, reason: str) -> None:
     ledger, lists = serial([Outcome.ACKNOWLEDGED] * 40)
     change(lists)
     found = read_back(ledger, lists, 40)
@@ -73,10 +73,10 @@ def test_each_wrong_effect_is_found(change: Callable[[Lists], None], kind: str, 
     assert found.unbalanced == 0
     others = {"duplicate", "torn", "reordered"} - {kind, "reordered"}
     assert not any(getattr(found, other) for other in others)
-    assert said in "; ".join(judge(measure(ledger), Objectives()).reasons)
+    assert reason in "; ".join(judge(measure(ledger), Objectives()).reasons)
 
 
-def test_a_lost_transaction_is_lost_and_nothing_else() -> None:
+def test_lost_transaction_is_no_other_anomaly() -> None:
     """The last ones, as after the failover of an asynchronous cluster."""
     ledger, lists = serial([Outcome.ACKNOWLEDGED] * 40)
     gone = {log.next_id - log.ids[1] for log in ledger.transaction_writers}

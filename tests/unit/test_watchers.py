@@ -1,4 +1,4 @@
-"""The metrics that the watchers of several hosts bring together (compose/patroni/metrics.py)."""
+"""The metrics that the watchers of several hosts aggregate (compose/patroni/metrics.py)."""
 
 import importlib.util
 import json
@@ -12,7 +12,7 @@ from haop.system.resources import shipped
 
 @pytest.fixture
 def metrics() -> Any:
-    """The module: it is no part of haop, but of an image."""
+    """The module, loaded by path: it belongs to an image, not to the haop package."""
     spec = importlib.util.spec_from_file_location("watchers_metrics", shipped("compose") / "patroni" / "metrics.py")
     assert spec
     assert spec.loader
@@ -21,15 +21,15 @@ def metrics() -> Any:
     return module
 
 
-def test_a_watcher_that_leaves_nothing_new_is_told(metrics: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a clock of its own: it takes two minutes. The clocks of the hosts play no role."""
+def test_stale_watcher_is_reported(metrics: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a fake clock, because it takes two minutes. The clocks of the hosts do not matter."""
     clock = SimpleNamespace(now=1000.0)
     monkeypatch.setattr(metrics, "time", SimpleNamespace(monotonic=lambda: clock.now))
     settings = {"port": 0, "secret": "", "folder": "/f/", "rest": {"db1": "", "db2": ""}, "sync": False}
     gathering = metrics.Gathering(None, {**settings, "watchers": {"db1": "watch-a", "db2": "watch-b"}})
     up: dict[str, dict[str, object]] = {"db1": {"xlog": {}}, "db2": {"xlog": {}}}
 
-    def told(**revisions: str) -> list[tuple[str, str]]:
+    def gathered(**revisions: str) -> list[tuple[str, str]]:
         left = [
             {
                 "key": metrics.encoded(f"/f/{node}"),
@@ -40,17 +40,17 @@ def test_a_watcher_that_leaves_nothing_new_is_told(metrics: Any, monkeypatch: py
         ]
         return [(name, labels["node"]) for name, labels, _ in gathering.of_watchers(left, up)]
 
-    assert told(db1="1", db2="1") == [("disk", "db1"), ("disk", "db2")]
+    assert gathered(db1="1", db2="1") == [("disk", "db1"), ("disk", "db2")]
     clock.now += 100
-    assert told(db1="2", db2="1") == [("disk", "db1"), ("disk", "db2")]
+    assert gathered(db1="2", db2="1") == [("disk", "db1"), ("disk", "db2")]
     clock.now += 100
-    assert told(db1="3", db2="1") == [("disk", "db1"), ("haop_finding", "watch-b")]
-    up["db2"] = {}  # a node that is down is told by other alerts
-    assert told(db1="3", db2="1") == [("disk", "db1")]
+    assert gathered(db1="3", db2="1") == [("disk", "db1"), ("haop_finding", "watch-b")]
+    up["db2"] = {}  # other alerts report a node that is down
+    assert gathered(db1="3", db2="1") == [("disk", "db1")]
 
 
-def test_the_last_time_of_an_archive_that_has_stopped_stays(metrics: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its alert waits until that time is seven minutes ago."""
+def test_last_archive_timestamp_is_kept_after_the_archive_stops(metrics: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its alert fires only when that timestamp is seven minutes old."""
     clock = SimpleNamespace(now=1000.0)
     monkeypatch.setattr(metrics, "time", SimpleNamespace(monotonic=lambda: clock.now))
     settings = {"port": 0, "secret": "", "folder": "/f/", "rest": {}, "sync": False, "watchers": {"backup": "watch-a"}}

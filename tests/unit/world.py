@@ -1,7 +1,7 @@
-"""A cluster and its guard in simulated time: what the search over the guard's decisions is run in.
+"""A cluster and its guard in simulated time, for the search in test_guard_simulation.py.
 
-The guard's eyes, loop and hands do here what haop/guard and the engine do, step by step; what they decide with (see,
-decide) is the real thing. Time passes between any two steps, and the guard may die there.
+The guard's probes, loop and actions imitate haop/guard and the engine, step by step; `apply` and `decide` are the real
+functions. Time passes between any two steps, and the guard may die there.
 """
 
 from collections import deque
@@ -29,21 +29,21 @@ from haop.model.status import NoAnswer
 
 STEP = 0.125
 PRIMARY, STANDBY = "primary", "standby"
-COMMAND = "haop restart"  # a command that has the word
+COMMAND = "haop restart"  # a command that holds the guard
 SALVAGE_SECONDS = 0.3
 
 
 class Killed(Exception):
-    """The guard's process has ended."""
+    """The guard's process has exited."""
 
 
 class Failed(Exception):
-    """What HaopError is to the real guard: a fact to go on from."""
+    """Stands for HaopError: an action has failed, and the guard continues."""
 
 
 @dataclass(frozen=True, eq=False, repr=False, slots=True)
 class Wal:
-    """Writes and, where a promotion was, timelines: the last of them, and what was before it, which nodes share."""
+    """WAL as a linked list of writes and timeline switches. Nodes share their common prefix."""
 
     before: "Wal | None" = None
     entry: str = ""
@@ -76,30 +76,30 @@ class Server:
     """One node: its data, its marker, its process."""
 
     name: str
-    data: str | None = None  # would it start as a primary or as a standby; None: it has no data
+    data: str | None = None  # the role with which it would start; None: it has no data
     wal: Wal = NO_WAL
     timeline: int = 1
     marker: str = ""
     process: str = "dead"  # dead, starting, rejoining, inconsistent (until it has received), up
     hung: bool = False
-    by_hand: float | None = None  # since when somebody serves its data, fenced as they are
+    by_hand: float | None = None  # since when a server started by hand runs on its fenced data
     cut: bool = False  # its stream from the primary
     blocked: bool = False  # clients and probes do not reach it
-    slow_until: float = 0.0  # until then it answers nobody in time, and serves all the same
+    slow_until: float = 0.0  # until then it misses every probe, but still serves
     unreadable: bool = False  # its disk, by salvage
-    damaged: int | None = None  # the length at which its WAL cannot be read, though it goes on beyond
+    damaged: int | None = None  # the length from which its WAL cannot be read, though more WAL follows
     promotable: bool = True
     follows: str = ""
-    told: str = ""  # whom it will follow once it has become a standby, whoever is primary then
+    next_upstream: str = ""  # the upstream that it will have as a standby, even if another node is primary by then
     slots: frozenset[str] = frozenset()  # of other standbys: left over from a time as primary
-    since: float = 0.0  # the process is in that state
-    restarts: bool = True  # the runtime's policy: by itself
-    due: float | None = None  # the runtime is about to start it
-    pause: float = 2 * STEP  # before it does so, longer each time until it is up
+    since: float = 0.0  # when the process entered that state
+    restarts: bool = True  # whether the runtime's restart policy is on
+    due: float | None = None  # when the runtime will restart it
+    pause: float = 2 * STEP  # the restart back-off, which doubles until the node is up
     session: bool = False  # the guard's kept connection
-    owes: bool = False  # an answer on it, which comes as soon as it can
+    answer_pending: bool = False  # a probe on that connection is unanswered, and is answered as soon as possible
     next_probe: float = 0.0
-    next_knock: float = 0.0
+    next_connect: float = 0.0
 
     @property
     def serves(self) -> bool:
@@ -122,7 +122,7 @@ class Server:
         return self.marker not in {"", "reinstate"}
 
 
-NOBODY = Server("nobody")
+NO_SERVER = Server("nobody")
 
 
 @dataclass
@@ -130,23 +130,23 @@ class World:
     """Nodes, clients, a runtime, and at most one guard."""
 
     nodes: dict[str, Server]
-    sturdy: bool  # the runtime starts again what has died
+    sturdy: bool  # the runtime restarts dead nodes
     now: float = 1000.0
     guard: "Guard | None" = None
     maintenance: str | None = None
     acknowledged: set[str] = field(default_factory=set)
     pending: list[tuple[float, Callable[[], None]]] = field(default_factory=list)
-    told: deque[tuple[float, Observation]] = field(default_factory=deque)  # on its way to the guard
-    record: tuple[str, str] | None = None  # of an open failover: who fails, who is promoted
-    doomed: bool = False  # the guard, at its next step
-    deaf_until: float = 0.0  # until then the runtime's events are lost
+    inbox: deque[tuple[float, Observation]] = field(default_factory=deque)  # observations on their way to the guard
+    record: tuple[str, str] | None = None  # of an unfinished failover: the old primary, and the candidate
+    doomed: bool = False  # the guard dies at its next step
+    events_lost_until: float = 0.0  # until then the runtime's events are lost
     acts: list[tuple[float, Decision]] = field(default_factory=list)
-    sick_since: dict[str, float] = field(default_factory=dict)  # a primary that does not serve everybody, since when
+    unreachable_since: dict[str, float] = field(default_factory=dict)  # since when each node has been unreachable
     deaths: list[tuple[float, str]] = field(default_factory=list)
-    destroyed: bool = False  # a primary's data, for good
-    last: str = ""  # the record of who was primary last
+    destroyed: bool = False  # a primary's data were deleted
+    last: str = ""  # the recorded last primary
     unguarded: float = 1000.0  # until when no guard could act at once
-    highest: int = 1  # the record of timelines
+    highest: int = 1  # the highest recorded timeline
 
     @classmethod
     def of(cls, count: int, *, sturdy: bool) -> "World":
@@ -179,19 +179,19 @@ class World:
         for _, happen in due:
             happen()
         for node in self.nodes.values():
-            self._live(node)
+            self._advance_process(node)
         self._write()
         self._stream()
         self._hold_fences()
         for node in self.nodes.values():
             if self._reached(node):
-                self.sick_since.pop(node.name, None)
+                self.unreachable_since.pop(node.name, None)
             else:
-                self.sick_since.setdefault(node.name, self.now)
+                self.unreachable_since.setdefault(node.name, self.now)
             if self.guard and self.now >= self.guard.frozen_until:
                 self._probe(node)
 
-    def _live(self, node: Server) -> None:
+    def _advance_process(self, node: Server) -> None:
         if node.due is not None and node.due <= self.now:
             node.due = None
             if node.process == "dead":
@@ -206,7 +206,7 @@ class World:
             self._become_standby(node)
 
     def _write(self) -> None:
-        """A client aims straight at every node."""
+        """A client writes directly to every node."""
         writable = [node for node in self.nodes.values() if node.writable]
         assert len(writable) <= 1, f"two primaries accept writes: {[node.name for node in writable]}"
         for node in writable:
@@ -215,7 +215,7 @@ class World:
             self.acknowledged.add(write)
 
     def _hold_fences(self) -> None:
-        """What serves the data of a fenced node is ended at once by a guard that lives, paused or not."""
+        """A running guard, paused or not, at once kills a server on a fenced node's data."""
         guard = self.guard
         if guard is None or self.doomed or guard.acting or self.now < guard.frozen_until or self.maintenance == COMMAND:
             self.unguarded = self.now
@@ -233,7 +233,7 @@ class World:
                 node.process = "up"
 
     def receives(self, node: Server) -> bool:
-        """Whether it receives from whomever it follows: from another standby it may, too, if that has a slot for it."""
+        """Whether the node streams from its upstream, which may be a standby that has a slot for it."""
         receiving = node.process in {"up", "inconsistent"} and not node.hung and not node.cut
         if node.data != STANDBY or not receiving or node.follows not in self.nodes:
             return False
@@ -242,20 +242,20 @@ class World:
         return source is not node and gives and not source.blocked and source.wal.begins_with(node.wal)
 
     def streams(self, node: Server) -> bool:
-        """Whether it receives from a primary that lives."""
+        """Whether the node streams from a running primary."""
         return node.serves and self.receives(node) and self.nodes[node.follows].data == PRIMARY
 
     def healthy(self) -> bool:
-        """One primary, and everybody else follows it."""
+        """Whether there is one primary, and all other nodes follow it."""
         primaries = [node for node in self.nodes.values() if node.writable]
         return len(primaries) == 1 and all(node in primaries or self.streams(node) for node in self.nodes.values())
 
     def may_have_been_destroyed(self) -> bool:
-        """Who was about to be promoted has no data any more: nobody can say whether that was done."""
+        """Whether the failover's candidate has lost its data, so that it is unknown whether it was promoted."""
         return self.record is not None and self.record[1] != "" and self.nodes[self.record[1]].data is None
 
-    def told_of_nodes(self) -> str:
-        """What is the matter, for a test that fails."""
+    def describe(self) -> str:
+        """The state of the nodes and the guard's last actions, for a failure message."""
         nodes = "\n".join(
             f"{n.name}: {n.data} timeline {n.timeline}, {n.process} {'hung ' if n.hung else ''}marker '{n.marker}' "
             f"follows '{n.follows}' wal {n.wal.length} streams {self.streams(n)}"
@@ -267,20 +267,20 @@ class World:
     # --- Processes
 
     def start(self, node: Server) -> None:
-        """As runtime.start, the engine's policy, or an operator does: the node script begins."""
+        """Start the node script, as runtime.start, Docker's restart policy or an operator does."""
         if not node.runs:
             node.process, node.since, node.hung = "starting", self.now, False
 
     def die(self, node: Server, *, policy: bool = True, asked_for: bool = False) -> None:
-        """Its process ends; the guard hears of it, and the runtime's policy may start it again."""
+        """The node's process exits; the guard is notified, and the restart policy may start it again."""
         if not node.runs:
             return
         if not asked_for:
             self.deaths.append((self.now, node.name))
         node.process, node.hung, node.by_hand = "dead", False, None
-        if self.now >= self.deaf_until:
-            heard = max(self.now, self.guard.frozen_until if self.guard else 0.0)
-            self.told.append((heard + STEP, Exit(node.name, heard, "it ended")))
+        if self.now >= self.events_lost_until:
+            noticed = max(self.now, self.guard.frozen_until if self.guard else 0.0)
+            self.inbox.append((noticed + STEP, Exit(node.name, noticed, "it ended")))
         node.due = self.now + node.pause if policy and self.sturdy and node.restarts else None
         node.pause = min(2 * node.pause, 60.0)
 
@@ -307,7 +307,7 @@ class World:
             self._recover(node)
 
     def _recover(self, node: Server) -> None:
-        """A server takes damage for the end of its WAL; that is told, and who has more does not follow it."""
+        """Recovery mistakes damage for the end of WAL. The loss is reported; a standby with more cannot follow."""
         if node.damaged is not None:
             before = node.wal.up_to(node.damaged)
             self.acknowledged -= {*node.wal.entries()} - {*before.entries()}
@@ -319,33 +319,33 @@ class World:
             if node.marker == "rewinding" or self.now - node.since > 15.0:
                 self.die(node)
         elif self.now - node.since >= 1.0:
-            # What it was rewound with is not what it follows, where another was promoted in between.
+            # If another node was promoted meanwhile, the rewind's source is not the upstream.
             node.data, node.marker, node.process = STANDBY, "", "inconsistent"
-            node.wal, node.timeline, node.follows = primary.wal, primary.timeline, node.told or primary.name
-            node.told, node.damaged = "", None
+            node.wal, node.timeline, node.follows = primary.wal, primary.timeline, node.next_upstream or primary.name
+            node.next_upstream, node.damaged = "", None
         elif self.now - node.since >= 0.5 and node.marker == "rejoin" and node.data == PRIMARY:
             node.marker = "rewinding" if node.damaged is None else "stranded"
             if node.marker == "stranded":
                 self.die(node)
 
-    # --- What the guard's eyes see
+    # --- The guard's probes
 
     def _probe(self, node: Server) -> None:
-        if self.now >= node.next_probe or (node.owes and self._reached(node)):
-            seen = self._asked(node)
-            node.owes = node.session and isinstance(seen, Miss) and seen.kind is NoAnswer.SILENT
+        if self.now >= node.next_probe or (node.answer_pending and self._reached(node)):
+            seen = self._probe_result(node)
+            node.answer_pending = node.session and isinstance(seen, Miss) and seen.kind is NoAnswer.SILENT
             node.next_probe = self.now + (0.5 if isinstance(seen, Answer) or seen.kind is NoAnswer.SILENT else 0.125)
-            self.told.append((self.now, seen))
-        if node.data == PRIMARY and self.now >= node.next_knock:
+            self.inbox.append((self.now, seen))
+        if node.data == PRIMARY and self.now >= node.next_connect:
             welcome = self._reached(node)
-            node.next_knock = self.now + (5.0 if welcome else 1.5)
+            node.next_connect = self.now + (5.0 if welcome else 1.5)
             miss = Miss(node.name, self.now, NoAnswer.SILENT if node.runs else NoAnswer.REFUSED, "no", new_client=True)
-            self.told.append((self.now, ClientAccepted(node.name, self.now) if welcome else miss))
+            self.inbox.append((self.now, ClientAccepted(node.name, self.now) if welcome else miss))
 
     def _reached(self, node: Server) -> bool:
         return node.serves and not node.blocked and self.now >= node.slow_until
 
-    def _asked(self, node: Server) -> Answer | Miss:
+    def _probe_result(self, node: Server) -> Answer | Miss:
         had, node.session = node.session, node.runs and (node.session or node.serves)
         if self._reached(node):
             role = Role.PRIMARY if node.data == PRIMARY else Role.STANDBY
@@ -359,7 +359,7 @@ class World:
         return Miss(node.name, self.now, NoAnswer.STARTING if starting else NoAnswer.SILENT, "late")
 
     def look(self, name: str) -> Look:
-        """As Acts.look: the runtime's word."""
+        """The runtime's state of the node, as the guard's inspection returns it."""
         node = self.nodes[name]
         state = State.RUNNING if node.runs else State.STOPPED if node.data else State.ABSENT
         follows = node.follows if node.process == "inconsistent" else None
@@ -379,12 +379,12 @@ class World:
 
     def waits_for_lost_wal(self, node: Server) -> bool:
         """Whether it waits, to become consistent, for WAL that the primary has lost."""
-        primary = self.nodes.get(node.follows, NOBODY)
+        primary = self.nodes.get(node.follows, NO_SERVER)
         return node.process == "inconsistent" and primary.writable and not primary.wal.begins_with(node.wal)
 
 
 class Guard:
-    """The loop of haop/guard/loop.py, with hands that work in that world."""
+    """The loop of haop/guard/loop.py, with actions on the simulated cluster."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -392,21 +392,21 @@ class Guard:
         self.frozen_until = 0.0
         self.acting = False
         self.next_turn = world.now
-        world.told.clear()
+        world.inbox.clear()
         world.doomed = False
 
     def turn(self) -> None:
         """One round of its loop."""
         if self.world.doomed:
             raise Killed
-        if self.world.now < self.frozen_until or (not self.hears() and self.world.now < self.next_turn):
+        if self.world.now < self.frozen_until or (not self.has_news() and self.world.now < self.next_turn):
             return
-        self.attend()
+        self.observe_and_act()
         self.next_turn = self.world.now + 0.5
 
-    def hears(self) -> bool:
-        """Whether there is news: it wakes the guard."""
-        return any(at <= self.world.now and self._is_new(seen) for at, seen in self.world.told)
+    def has_news(self) -> bool:
+        """Whether a new observation has arrived, which wakes the guard."""
+        return any(at <= self.world.now and self._is_new(seen) for at, seen in self.world.inbox)
 
     def _is_new(self, seen: Observation) -> bool:
         if not isinstance(seen, Answer):
@@ -414,12 +414,12 @@ class Guard:
         node = self.view.nodes[seen.node]
         return (seen.role, seen.timeline, seen.receivers) != (node.role, node.timeline, node.receivers)
 
-    def attend(self) -> None:
-        """What it does when it wakes."""
+    def observe_and_act(self) -> None:
+        """Apply the new observations, decide, and act."""
         world = self.world
-        heard = [seen for at, seen in world.told if at <= world.now]
-        world.told = deque((at, seen) for at, seen in world.told if at > world.now)
-        for seen in heard:
+        arrived = [seen for at, seen in world.inbox if at <= world.now]
+        world.inbox = deque((at, seen) for at, seen in world.inbox if at > world.now)
+        for seen in arrived:
             self.apply(seen)
         self.apply(Tick(world.now, world.now - self.next_turn))
         self.view = self.view.with_pause(world.maintenance, world.now)
@@ -427,17 +427,17 @@ class Guard:
             return
         decision = decide(self.view, world.now)
         if not isinstance(decision, FailOver):
-            self.look_around()
+            self.inspect_nodes()
             decision = decide(self.view, world.now)
         if decision:
             self.carry_out(decision)
 
     def apply(self, seen: Observation) -> None:
-        """Take it in."""
+        """Add an observation to the view."""
         self.view = apply(self.view, seen)
 
-    def look_around(self, *, everywhere: bool = False) -> None:
-        """As the real one: at who does not answer, and seldom at who does."""
+    def inspect_nodes(self, *, everywhere: bool = False) -> None:
+        """Like the real guard: inspect unreachable nodes often, and healthy ones seldom."""
         now = self.world.now
         for node in self.view.nodes.values():
             stale = node.look is None or (node.exit is not None and node.look.at < node.exit.at)
@@ -449,7 +449,7 @@ class Guard:
                 self.apply(self.world.look(node.name))
 
     def carry_out(self, decision: Decision) -> None:
-        """Step by step; a failure is a fact."""
+        """Execute a decision step by step; a failure does not stop the guard."""
         world = self.world
         world.acts.append((world.now, decision))
         assert not world.maintenance or isinstance(decision, EndIntruder), f"{decision} in maintenance"
@@ -473,7 +473,7 @@ class Guard:
         except Failed:
             pass
         self.acting = False
-        self.look_around(everywhere=True)
+        self.inspect_nodes(everywhere=True)
 
     def step(self) -> None:
         """Between two steps time passes, and the guard may die."""
@@ -495,7 +495,7 @@ class Guard:
         return max(answering, key=lambda node: (node.timeline, node.wal.length))
 
     def _fail_over(self, decision: FailOver) -> None:
-        # Where it is not sure the old primary is asked once more.
+        # If the candidate is not verified, the old primary is probed once more.
         if (
             decision.candidate_verified
             or decision.old is None
@@ -521,8 +521,8 @@ class Guard:
                 self._fence(node)
         answering = self._answering(silent)
         chosen = self._candidate(answering)
-        whole = self._salvage(chosen)
-        if not whole and not decision.candidate_verified:
+        complete = self._salvage(chosen)
+        if not complete and not decision.candidate_verified:
             raise Failed
         self.step()
         world.record = (world.record[0], chosen.name)
@@ -530,7 +530,7 @@ class Guard:
         self._require_fences(chosen)
         if not chosen.serves or not chosen.promotable:
             raise Failed
-        self._crown(chosen, whole=whole)
+        self._promote(chosen, complete=complete)
         self.step()
         world.last = chosen.name
         for node in answering:
@@ -558,7 +558,7 @@ class Guard:
         self.step()
 
     def _salvage(self, chosen: Server) -> bool:
-        """Replay what the dead primary has more; whether nothing can be missing then."""
+        """Replay the WAL that only the dead primary has; returns whether the candidate is then complete."""
         dead = [
             n for n in self.world.nodes.values() if n.fenced and n.data == PRIMARY and n.timeline >= chosen.timeline
         ]
@@ -577,17 +577,17 @@ class Guard:
         return False
 
     def _others_are_gone(self, *but: Server) -> bool:
-        """Whether somebody else was primary last, or may have been, and has no data any more."""
+        """Whether another node was, or may have been, the last primary, and has lost its data."""
         names = {self.world.last, self.world.record[1] if self.world.record else ""} - {node.name for node in but}
         return any(node.data is None for node in self.world.nodes.values() if node.name in names)
 
-    def _crown(self, chosen: Server, *, whole: bool) -> None:
+    def _promote(self, chosen: Server, *, complete: bool) -> None:
         world = self.world
         for node in world.nodes.values():
             unfenced = node is not chosen and node.data == PRIMARY and (not node.fenced or node.by_hand is not None)
             assert not unfenced, f"{chosen.name} is promoted while {node.name} is not fenced"
         missing = world.acknowledged.difference(chosen.wal.entries())
-        assert not (missing and whole), f"{len(missing)} acknowledged writes are missing on {chosen.name}"
+        assert not (missing and complete), f"{len(missing)} acknowledged writes are missing on {chosen.name}"
         world.acknowledged -= missing
         chosen.timeline = world.highest = world.highest + 1
         others = (node.timeline for node in world.nodes.values() if node is not chosen)
@@ -640,7 +640,7 @@ class Guard:
         self.world.record = None
 
     def _reinstate(self) -> None:
-        """As Acts.reinstate: the record's node, else the one that is fenced, where everybody else is a standby."""
+        """As Acts.reinstate: the recorded old primary, else the only fenced one, if all other nodes are standbys."""
         world = self.world
         fenced = [node for node in world.nodes.values() if node.fenced and node.data == PRIMARY]
         recorded = [node for node in fenced if world.record and world.record[0] == node.name]
@@ -660,18 +660,18 @@ class Guard:
             raise Failed
         missing = world.acknowledged.difference(old.wal.entries())
         assert not missing, f"{len(missing)} acknowledged writes are missing on {old.name}, which is primary again"
-        self._require_fences(NOBODY)
+        self._require_fences(NO_SERVER)
         old.marker = "reinstate"
         self.step()
         self._start(old)
 
 
 def _require_evidence(world: World, decision: FailOver) -> None:
-    """Against the world itself: who is fenced has died, or did not serve for long enough."""
+    """Check against the simulated truth that the node to be fenced has died, or was unreachable for long enough."""
     if decision.old is None:
         return
     deaths = [at for at, name in world.deaths if name == decision.old]
     died = any(world.now - at < 5.0 for at in deaths) or len([at for at in deaths if world.now - at < 61.0]) >= 3
-    sick = world.now - world.sick_since.get(decision.old, world.now)
+    sick = world.now - world.unreachable_since.get(decision.old, world.now)
     runs = world.nodes[decision.old].runs
     assert died or not runs or sick >= 1.0, f"{decision} at {world.now:.2f}, and it serves (sick for {sick:.2f} s)"

@@ -1,1 +1,1 @@
-"""A Django project with a third database beside the kit's two, to compare with what plain Django makes of it."""
+"""A Django project with a third database in addition to the kit's two, for comparison with plain Django."""

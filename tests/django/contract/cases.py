@@ -1,4 +1,4 @@
-"""What becomes of objects that live in a third database: each case on fresh rows, all told as JSON."""
+"""ORM operations on objects of a third database. Each case runs on fresh rows; the results are printed as JSON."""
 
 import json
 from collections.abc import Callable
@@ -6,7 +6,7 @@ from typing import Any
 
 import django
 
-django.setup()  # which models ask for when they are imported
+django.setup()  # before the models are imported
 
 from django.contrib.contenttypes.models import ContentType  # noqa: E402
 from django.contrib.sessions.backends.db import SessionStore  # noqa: E402
@@ -18,7 +18,7 @@ from tests.django.contract.models import Part, Remark, Tag, Thing  # noqa: E402
 ALIASES = ("default", "legacy")
 
 
-def fresh() -> None:
+def reset_rows() -> None:
     for alias in ALIASES:
         for model in (Remark, Part, Thing, Tag, Session):
             model.objects.using(alias).all().delete()
@@ -42,34 +42,34 @@ def rows() -> dict[str, list[Any]]:
     }
 
 
-def old(number: int = 2) -> Thing:
+def legacy_thing(number: int = 2) -> Thing:
     return Thing.objects.using("legacy").get(pk=number)
 
 
 def save() -> None:
-    thing = old()
+    thing = legacy_thing()
     thing.name = "saved"
     thing.save()
 
 
 def delete() -> None:
-    old().delete()
+    legacy_thing().delete()
 
 
 def children() -> list[str]:
-    return [part.name for part in old().parts.all()]
+    return [part.name for part in legacy_thing().parts.all()]
 
 
 def child_is_made() -> Any:
-    return old().parts.create(pk=9, name="made").thing._state.db
+    return legacy_thing().parts.create(pk=9, name="made").thing._state.db
 
 
 def child_is_found_or_made() -> Any:
-    return old().parts.get_or_create(name="part of legacy 2")[1]
+    return legacy_thing().parts.get_or_create(name="part of legacy 2")[1]
 
 
 def children_are_replaced() -> None:
-    old().parts.add(Part(pk=9, name="added"), bulk=False)
+    legacy_thing().parts.add(Part(pk=9, name="added"), bulk=False)
 
 
 def parent() -> str:
@@ -77,7 +77,7 @@ def parent() -> str:
 
 
 def parent_is_set() -> None:
-    Part(pk=9, name="new", thing=old(1)).save()
+    Part(pk=9, name="new", thing=legacy_thing(1)).save()
 
 
 def parent_of_another_database_is_set() -> None:
@@ -87,14 +87,14 @@ def parent_of_another_database_is_set() -> None:
 
 
 def many_to_many() -> list[str]:
-    thing = old()
+    thing = legacy_thing()
     thing.tags.clear()
     thing.tags.create(pk=9, name="made")
     return [tag.name for tag in thing.tags.all()]
 
 
 def refreshed() -> str:
-    thing = old()
+    thing = legacy_thing()
     Thing.objects.using("legacy").filter(pk=2).update(name="meanwhile")
     thing.refresh_from_db()
     return thing.name
@@ -110,13 +110,13 @@ def selected_with_its_parent() -> str:
 
 
 def remarked() -> list[str]:
-    thing = old()
+    thing = legacy_thing()
     thing.remarks.create(text="generic")
     return [remark.text for remark in thing.remarks.all()] + [str(Remark.objects.using("legacy").get().subject)]
 
 
 def kind() -> str | None:
-    return ContentType.objects.db_manager("legacy").get_for_model(old())._state.db
+    return ContentType.objects.db_manager("legacy").get_for_model(legacy_thing())._state.db
 
 
 def session() -> str | None:
@@ -146,8 +146,8 @@ CASES: tuple[Callable[[], Any], ...] = (
 )
 
 
-def told(case: Callable[[], Any]) -> Any:
-    fresh()
+def run_case(case: Callable[[], Any]) -> Any:
+    reset_rows()
     try:
         answer = case()
     except Exception as error:  # noqa: BLE001 - an error is an outcome, and is compared
@@ -156,4 +156,4 @@ def told(case: Callable[[], Any]) -> Any:
 
 
 if __name__ == "__main__":
-    print(json.dumps({case.__name__: told(case) for case in CASES}))
+    print(json.dumps({case.__name__: run_case(case) for case in CASES}))

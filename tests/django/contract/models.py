@@ -22,7 +22,7 @@ class Thing(models.Model):
     name: "models.TextField[str, str]" = models.TextField()
     tags: "models.ManyToManyField[Tag, models.Model]" = models.ManyToManyField(Tag)
     remarks = GenericRelation(Remark, "about", "kind")
-    parts: Any  # the other end of theirs
+    parts: Any  # the reverse relation of Part.thing
 
 
 class Part(models.Model):

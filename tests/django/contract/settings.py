@@ -1,4 +1,4 @@
-"""With the kit, or, with PLAIN, as if nobody had heard of it."""
+"""Settings with the kit; with the variable PLAIN, those of plain Django."""
 
 import json
 import os
@@ -8,11 +8,11 @@ import haop.django
 SECRET_KEY = "of the tests"
 APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django.contrib.sessions", "tests.django.contract"]
 DATABASES = haop.django.databases()
-OF_PLAIN = {**DATABASES["default"], "ENGINE": "django.db.backends.postgresql", "TEST": {}}
-DATABASES["legacy"] = {**OF_PLAIN, "NAME": "legacy"}
+PLAIN_DATABASE = {**DATABASES["default"], "ENGINE": "django.db.backends.postgresql", "TEST": {}}
+DATABASES["legacy"] = {**PLAIN_DATABASE, "NAME": "legacy"}
 if "PLAIN" in os.environ:
     INSTALLED_APPS = APPS
-    DATABASES["default"] = OF_PLAIN
+    DATABASES["default"] = PLAIN_DATABASE
     del DATABASES["replica"]
 else:
     INSTALLED_APPS = ["haop.django", *APPS]

@@ -1,4 +1,4 @@
-"""Applications that others wrote, from the package index, as a team would set them up; with the kit's lines added."""
+"""Third-party applications from the package index, set up as usual, with the kit's lines added."""
 
 import os
 import subprocess
@@ -15,9 +15,9 @@ HERE = Path(__file__).parent
 
 @dataclass(frozen=True, kw_only=True)
 class Packaged:
-    """How to install and to make it, which pages it has, and something that it saves.
+    """An application: how to install it and create its project, its pages, and a form that writes.
 
-    Pages that write when they are read need the primary, and say so while there is none: their reason is beside them.
+    Pages that write on GET need the primary, and return 503 without one. `writing` lists them with the reason.
     """
 
     name: str
@@ -104,36 +104,36 @@ OSCAR = Packaged(
 
 @dataclass(frozen=True)
 class Installed:
-    """One of them, with its tables and some content."""
+    """An installed application, with its tables and some content."""
 
     what: Packaged
     folder: Path
     environment: Mapping[str, str]
-    facts: Mapping[str, str]  # what stands in {braces} in the pages' paths; `session`: of somebody who may do anything
+    facts: Mapping[str, str]  # values for the {braces} in the pages' paths; `session` is a superuser's
 
     def pages(self, *paths: str) -> tuple[str, ...]:
         return tuple(path.format_map(self.facts) for path in paths)
 
 
 def install(what: Packaged, cluster: Cluster, folder: Path) -> Installed:
-    """Into that folder, with the cluster's own database."""
+    """Install the application into that folder, using the cluster's database."""
     packages, site = folder / "packages", folder / what.name
     site.mkdir()
     pip = ("-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target", str(packages))
-    _ran(*pip, *what.requirements, cwd=folder, environment={})
+    _run_python(*pip, *what.requirements, cwd=folder, environment={})
     environment = {"PYTHONPATH": f"{site}:{packages}:{REPOSITORY}", "DJANGO_SETTINGS_MODULE": "settings_with_haop"}
-    told = urls(cluster) | environment
+    variables = urls(cluster) | environment
     program, *arguments = what.made_by
-    _ran(str(packages / "bin" / program), *arguments, cwd=site, environment={"PYTHONPATH": str(packages)})
+    _run_python(str(packages / "bin" / program), *arguments, cwd=site, environment={"PYTHONPATH": str(packages)})
     for file in (HERE / "somebody.py", *(HERE / what.project).iterdir()):
         if file.is_file():
             (site / file.name).write_bytes(file.read_bytes())
-    _ran("-m", "django", "migrate", "--verbosity=0", cwd=site, environment=told)
-    said = _ran("content.py", cwd=site, environment=told).splitlines()
-    return Installed(what, site, environment, dict(line.split("=", 1) for line in said if "=" in line))
+    _run_python("-m", "django", "migrate", "--verbosity=0", cwd=site, environment=variables)
+    lines = _run_python("content.py", cwd=site, environment=variables).splitlines()
+    return Installed(what, site, environment, dict(line.split("=", 1) for line in lines if "=" in line))
 
 
-def _ran(*argv: str, cwd: Path, environment: Mapping[str, str]) -> str:
+def _run_python(*argv: str, cwd: Path, environment: Mapping[str, str]) -> str:
     done = subprocess.run(
         (sys.executable, *argv),
         cwd=cwd,

@@ -1,4 +1,4 @@
-"""Copied into each application: somebody who is logged in, and may do anything."""
+"""Creates a logged-in superuser. Copied into each application."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ from django.contrib.sessions.backends.db import SessionStore
 
 
 def logged_in(name: str) -> str | None:
-    """The key of a session."""
+    """Create a superuser with a session; returns the session key."""
     users: Any = get_user_model().objects
     user = users.create_superuser(name, f"{name}@example.com", "of a test")
     session = SessionStore()

@@ -1,4 +1,4 @@
-"""As a user writes them. What a test changes comes from the environment."""
+"""Settings as a user writes them. Tests override them through the environment."""
 
 import json
 import os

@@ -1,16 +1,16 @@
-"""Tests as an application has them; run by Django's own runner (test_rules.py), not by pytest."""
+"""An application's tests; run by Django's own runner (test_read_routing.py), not by pytest."""
 
 from django.test import TestCase, TransactionTestCase, override_settings
 
 from haop.django import use_replica
 from tests.django.trial.models import Sample
-from tests.django.trial.views import look
+from tests.django.trial.views import read_samples
 
 
 class Cases(TestCase):
     databases = {"default", "replica"}  # noqa: RUF012 - Django's way
 
-    def test_what_is_written_is_read_where_a_replica_is_asked_for(self) -> None:
+    def test_write_is_visible_on_the_replica(self) -> None:
         Sample.objects.create(name="one")
         with use_replica():
             assert Sample.objects.count() == 1
@@ -21,11 +21,11 @@ class Cases(TestCase):
 class Transactions(TransactionTestCase):
     databases = {"default", "replica"}  # noqa: RUF012
 
-    def test_what_is_written_is_read_where_a_replica_is_asked_for(self) -> None:
+    def test_write_is_visible_on_the_replica(self) -> None:
         Sample.objects.create(name="one")
         with use_replica():
             assert Sample.objects.count() == 1
-        before = look()["node"]
+        before = read_samples()["node"]
         expected = {"count": 1, "last": Sample.objects.get().pk, "node": before}
         assert self.client.get("/report").json() == expected
 
@@ -40,7 +40,7 @@ class Invisible(TestCase):
 
 
 class InvisibleTransactions(TransactionTestCase):
-    """Of one database, on a page that reads from another."""
+    """Declares one database, and requests a page that reads from the other."""
 
     def test_a_page_that_reads_from_the_replica(self) -> None:
         Sample.objects.create(name="one")
@@ -52,5 +52,5 @@ class InvisibleTransactions(TransactionTestCase):
 class AskedFor(TransactionTestCase):
     databases = {"default", "replica"}  # noqa: RUF012
 
-    def test_it_acts(self) -> None:
+    def test_kit_is_active_with_haop_in_tests(self) -> None:
         assert "haop_written" in self.client.post("/save").cookies

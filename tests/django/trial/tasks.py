@@ -1,4 +1,4 @@
-"""A worker that lives long: it has written, its primary is gone, and it reads, in each kind of task. Told as JSON."""
+"""A long-lived worker: it writes, loses its primary, and then reads in each kind of task. Prints JSON."""
 
 import json
 import multiprocessing
@@ -16,7 +16,7 @@ from django_q.worker import worker  # type: ignore[import-untyped]  # noqa: E402
 
 import haop.django  # noqa: E402
 from tests.django.trial.models import Sample  # noqa: E402
-from tests.django.trial.views import look, meet  # noqa: E402
+from tests.django.trial.views import read_samples, wait_for_test  # noqa: E402
 
 FOUND: dict[str, Any] = {}
 app = celery.Celery(broker="memory://")
@@ -24,22 +24,22 @@ app = celery.Celery(broker="memory://")
 
 def read(way: str) -> None:
     try:
-        FOUND[way] = look()["node"]
+        FOUND[way] = read_samples()["node"]
     except DatabaseError as error:
         FOUND[way] = {"outage": haop.django.is_outage(error)}
 
 
-class Place:
-    """What `meet` needs of a request."""
+class FakeRequest:
+    """The part of a request that `wait_for_test` needs."""
 
     def __init__(self, folder: str) -> None:
-        self.GET = {"meet": folder}
+        self.GET = {"barrier": folder}
 
 
 if __name__ == "__main__":
     Path(sys.argv[1]).mkdir(exist_ok=True)
     Sample.objects.create(name="of a worker")
-    meet(Place(sys.argv[1]))  # type: ignore[arg-type]
+    wait_for_test(FakeRequest(sys.argv[1]))  # type: ignore[arg-type]
     read("the one that wrote")
     app.task(read).apply(("celery",))
     tasks: "multiprocessing.Queue[Any]" = multiprocessing.Queue()

@@ -1,4 +1,4 @@
-"""Its pages."""
+"""The trial project's URLs."""
 
 from django.urls import include, path
 
@@ -20,13 +20,13 @@ urlpatterns = [
     path("slow", views.slow),
     path("atomic", views.atomic),
     path("write-then-read", views.write_then_read),
-    path("save-and-meet", views.save_and_meet),
+    path("save-and-wait", views.save_and_wait),
     path("from-replica", views.counted),
     path("many", views.many),
     path("closed-cursor", views.closed_cursor),
     path("save-twice", views.save_twice),
     path("call-and-save", views.call_and_save),
-    path("write-where-only-reads-go", views.write_where_only_reads_go),
+    path("write-in-read-only-transaction", views.write_in_read_only_transaction),
     path("write-on-replica", views.write_on_replica),
     path("visit", views.visit),
     path("raw", views.raw),

@@ -18,19 +18,19 @@ from tests.django.trial.models import Sample
 NODE = RawSQL("current_setting('cluster_name')", [])
 
 
-def look(queryset: Any = None) -> dict[str, Any]:
-    """What a page reads through the ORM."""
+def read_samples(queryset: Any = None) -> dict[str, Any]:
+    """Read the row count, the last row and the answering node through the ORM."""
     rows = list((Sample.objects.all() if queryset is None else queryset).annotate(node=NODE).order_by("-id")[:1])
     return {"count": Sample.objects.count(), "last": rows[0].pk, "node": node_of(rows[0])}
 
 
 def node_of(row: Any) -> str:
-    """Who answered: an annotation, which the model does not know."""
+    """The node that answered: an annotation, which the model does not declare."""
     return str(row.node)
 
 
 def page(request: HttpRequest) -> HttpResponse:
-    return JsonResponse(look() | {"read_only": request.database.read_only, "stale": request.database.stale})  # type: ignore[attr-defined]
+    return JsonResponse(read_samples() | {"read_only": request.database.read_only, "stale": request.database.stale})  # type: ignore[attr-defined]
 
 
 def listing(request: HttpRequest) -> HttpResponse:
@@ -45,19 +45,19 @@ def save(request: HttpRequest) -> HttpResponse:
 
 @reads_from_replica
 def report(request: HttpRequest) -> HttpResponse:
-    return JsonResponse(look())
+    return JsonResponse(read_samples())
 
 
 @reads_from_replica
 def can_save(request: HttpRequest) -> HttpResponse:
     """A page that needs no primary, and has a form."""
-    return JsonResponse({"node": look()["node"], "read_only": request.database.read_only})  # type: ignore[attr-defined]
+    return JsonResponse({"node": read_samples()["node"], "read_only": request.database.read_only})  # type: ignore[attr-defined]
 
 
 @method_decorator(reads_from_replica, name="dispatch")
 class Report(View):
     def get(self, request: HttpRequest) -> HttpResponse:
-        return JsonResponse(look())
+        return JsonResponse(read_samples())
 
 
 @reads_from_replica
@@ -72,7 +72,7 @@ async def asynchronous(request: HttpRequest) -> HttpResponse:
 
 
 async def asynchronous_queryset(request: HttpRequest) -> HttpResponse:
-    """One that is made in a coroutine, where nobody can be asked yet."""
+    """Builds a queryset in a coroutine, where the kit cannot query a server yet."""
     queryset = from_replica(Sample.objects.all())
     with use_replica():
         assert queryset.db
@@ -81,13 +81,15 @@ async def asynchronous_queryset(request: HttpRequest) -> HttpResponse:
 
 
 def both(request: HttpRequest) -> HttpResponse:
-    """Reads asked for on a standby, each way, and one that was not."""
+    """Each way to read from a standby, and one plain read."""
     with use_replica():
-        inside = look()["node"]
+        inside = read_samples()["node"]
         with transaction.atomic():
-            in_transaction = look()["node"]
-    queryset = look(from_replica(Sample.objects.all()))["node"]
-    return JsonResponse({"with": inside, "atomic": in_transaction, "queryset": queryset, "plain": look()["node"]})
+            in_transaction = read_samples()["node"]
+    queryset = read_samples(from_replica(Sample.objects.all()))["node"]
+    return JsonResponse(
+        {"with": inside, "atomic": in_transaction, "queryset": queryset, "plain": read_samples()["node"]}
+    )
 
 
 @csrf_exempt
@@ -114,36 +116,36 @@ def slow(request: HttpRequest) -> HttpResponse:
 def atomic(request: HttpRequest) -> HttpResponse:
     """Two reads in a transaction; between them the test does something."""
     with transaction.atomic():
-        before = look()
-        meet(request)
-        return JsonResponse({"before": before, "after": look()})
+        before = read_samples()
+        wait_for_test(request)
+        return JsonResponse({"before": before, "after": read_samples()})
 
 
 @csrf_exempt
 def write_then_read(request: HttpRequest) -> HttpResponse:
     """A read of a request that wrote; between them the test does something."""
     made = Sample.objects.create(name="before the fault")
-    meet(request)
-    return JsonResponse({"id": made.pk, "after": look()})
+    wait_for_test(request)
+    return JsonResponse({"id": made.pk, "after": read_samples()})
 
 
 @csrf_exempt
-def save_and_meet(request: HttpRequest) -> HttpResponse:
+def save_and_wait(request: HttpRequest) -> HttpResponse:
     """A write that is committed; before the answer the test does something."""
     made = Sample.objects.create(name="committed")
-    meet(request)
+    wait_for_test(request)
     return JsonResponse({"id": made.pk})
 
 
 def counted(request: HttpRequest) -> HttpResponse:
-    """Each way to ask for a standby, of any database."""
+    """Each way to ask for a standby; works on SQLite, too."""
     with use_replica():
         assert Sample.objects.count() == from_replica(Sample.objects.all()).count()
     return JsonResponse({"count": from_replica(Sample.objects.all()).count()})
 
 
 def many(request: HttpRequest) -> HttpResponse:
-    """A few rows at a time."""
+    """Reads through a server-side cursor, a few rows at a time."""
     return JsonResponse(
         {"read": sum(1 for _ in Sample.objects.iterator(chunk_size=2)), "count": Sample.objects.count()}
     )
@@ -151,49 +153,49 @@ def many(request: HttpRequest) -> HttpResponse:
 
 @csrf_exempt
 def save_twice(request: HttpRequest) -> HttpResponse:
-    """Two writes, and between them a read where the first has to be known."""
+    """Two writes, and between them a standby read, which needs the WAL position of the first."""
     Sample.objects.create(name="first")
     with use_replica():
         Sample.objects.count()
-    meet(request)
+    wait_for_test(request)
     return JsonResponse({"id": Sample.objects.create(name="second").pk})
 
 
 @csrf_exempt
 def call_and_save(request: HttpRequest) -> HttpResponse:
-    """SQL of its own, which calls a function, and then a write."""
+    """Raw SQL that calls a function, and then a write."""
     with connections["default"].cursor() as cursor:
         cursor.execute("SELECT nextval(pg_get_serial_sequence('samples', 'id'))")
-    meet(request)
+    wait_for_test(request)
     return JsonResponse({"id": Sample.objects.create(name="second").pk})
 
 
-def write_where_only_reads_go(request: HttpRequest) -> HttpResponse:
-    """A fault of the application, on a primary that is well."""
+def write_in_read_only_transaction(request: HttpRequest) -> HttpResponse:
+    """An application bug: a write in a read-only transaction on a healthy primary."""
     with transaction.atomic(), connections["default"].cursor() as cursor:
         cursor.execute("SET TRANSACTION READ ONLY")
         return JsonResponse({"id": Sample.objects.create(name="nowhere").pk})
 
 
 def is_known(request: HttpRequest) -> bool:
-    """Who may see details."""
+    """For HAOP_HEALTH_DETAILS: only logged-in users see details."""
     return request.user.is_authenticated
 
 
 def closed_cursor(request: HttpRequest) -> HttpResponse:
-    """A fault of the application."""
+    """An application bug: fetching from a closed cursor."""
     with connections["default"].cursor() as cursor:
         cursor.execute("SELECT 1")
     return JsonResponse({"found": cursor.fetchone()})
 
 
 def write_on_replica(request: HttpRequest) -> HttpResponse:
-    """Another."""
+    """An application bug: a write on the alias `replica`."""
     return JsonResponse({"id": Sample.objects.using("replica").create(name="nowhere").pk})
 
 
 def visit(request: HttpRequest) -> HttpResponse:
-    """Who is known by a session in the database; `?name=` begins one."""
+    """The name in the client's database-backed session; `?name=` starts a session."""
     if "name" in request.GET:
         request.session["name"] = request.GET["name"]
     return JsonResponse({"name": request.session.get("name"), "stale": request.database.stale})  # type: ignore[attr-defined]
@@ -210,15 +212,15 @@ def raw(request: HttpRequest) -> HttpResponse:
 
 
 def pin(request: HttpRequest) -> HttpResponse:
-    """Leave behind a connection that takes no writes."""
+    """Make the connection read-only, and leave it so."""
     with connections["default"].cursor() as cursor:
         cursor.execute("SET default_transaction_read_only = on")
     return raw(request)
 
 
-def meet(request: HttpRequest) -> None:
-    """Say that this place is reached, and wait for the test."""
-    place = Path(request.GET["meet"])
+def wait_for_test(request: HttpRequest) -> None:
+    """Signal that the view has reached this point, and wait until the test releases it."""
+    place = Path(request.GET["barrier"])
     (place / "reached").touch()
     while not (place / "go").exists():
         time.sleep(0.01)

@@ -1,4 +1,4 @@
-"""A book in a category, and somebody who is logged in and may do anything; prints what the test has to know."""
+"""Creates a book in a category and a superuser's session; prints the values that the test needs."""
 
 import django
 

@@ -1,4 +1,4 @@
-"""What `startproject` makes, what Oscar asks for, and the kit's lines."""
+"""The settings of `startproject`, those that Oscar requires, and the kit's lines."""
 
 import haop.django
 from oscar.defaults import *

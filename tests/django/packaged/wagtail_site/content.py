@@ -1,4 +1,4 @@
-"""Pages, a document, and somebody who is logged in and may do anything; prints what the test has to know."""
+"""Creates pages, a document and a superuser's session; prints the values that the test needs."""
 
 import django
 

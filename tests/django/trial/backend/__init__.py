@@ -1,1 +1,1 @@
-"""A backend of a project's own, made from the kit's."""
+"""A project's own database backend, derived from the kit's."""

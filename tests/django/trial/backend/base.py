@@ -1,7 +1,7 @@
-"""As for schemas of tenants, say."""
+"""A derived backend, as a project with one schema per tenant would have."""
 
 from haop.django.postgresql import base
 
 
 class DatabaseWrapper(base.DatabaseWrapper):
-    """The same."""
+    """The kit's wrapper, unchanged."""
