@@ -22,7 +22,7 @@ collect_ignore = [
     "trial",
     "packaged/wagtail_site",
     "packaged/oscar_site",
-    "packaged/somebody.py",
+    "packaged/superuser.py",
 ]
 
 TABLE = """

@@ -9,7 +9,7 @@ import pytest
 from haop.cluster import Cluster
 from tests import support
 from tests.django.serving import served, urls
-from tests.django.test_contract import python
+from tests.django.test_multiple_databases import python
 
 BEGIN = """if True:
     import json, os, django; django.setup()

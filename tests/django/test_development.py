@@ -14,7 +14,7 @@ from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.django.serving import REPOSITORY, served, urls
-from tests.django.test_contract import python
+from tests.django.test_multiple_databases import python
 
 TRIAL = "tests.django.trial.settings"
 

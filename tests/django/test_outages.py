@@ -13,8 +13,8 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import make_whole
 from tests.django.serving import served
-from tests.django.test_contract import python
-from tests.django.test_rules import replay_paused
+from tests.django.test_multiple_databases import python
+from tests.django.test_read_routing import replay_paused
 
 KIT = "haop.django.HealthCheckMiddleware"
 SESSIONS: dict[str, Any] = {

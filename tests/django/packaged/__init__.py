@@ -125,7 +125,7 @@ def install(what: Packaged, cluster: Cluster, folder: Path) -> Installed:
     variables = urls(cluster) | environment
     program, *arguments = what.made_by
     _run_python(str(packages / "bin" / program), *arguments, cwd=site, environment={"PYTHONPATH": str(packages)})
-    for file in (HERE / "somebody.py", *(HERE / what.project).iterdir()):
+    for file in (HERE / "superuser.py", *(HERE / what.project).iterdir()):
         if file.is_file():
             (site / file.name).write_bytes(file.read_bytes())
     _run_python("-m", "django", "migrate", "--verbosity=0", cwd=site, environment=variables)

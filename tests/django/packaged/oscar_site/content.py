@@ -7,7 +7,7 @@ django.setup()
 from oscar.apps.catalogue.categories import create_from_breadcrumbs
 from oscar.apps.catalogue.models import Product, ProductCategory, ProductClass
 from PIL import Image
-from somebody import logged_in
+from superuser import logged_in
 
 books = create_from_breadcrumbs("Books")
 book = Product.objects.create(

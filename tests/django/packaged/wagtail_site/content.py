@@ -6,7 +6,7 @@ django.setup()
 
 from django.core.files.base import ContentFile
 from home.models import HomePage
-from somebody import logged_in
+from superuser import logged_in
 from wagtail.documents.models import Document
 
 home = HomePage.objects.get()
