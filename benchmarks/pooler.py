@@ -30,8 +30,8 @@ from haop.model.service import Endpoint
 from haop.system.programs import spawn
 from haop.system.waiting import wait_until
 from tests import support
-from tests.guard.conftest import await_primary, await_watching, await_whole
-from tests.pooler.support import answers, await_writes, clients, pooled, through
+from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 
 _CLIENTS = 20
 _DEFAULTS = "defaults"
@@ -43,7 +43,7 @@ def main(runtime: str) -> None:
     with pooled(runtime, guard=True) as shop, ExitStack() as until:
         await_watching(shop)
         direct = dsn.libpq(dsn.target(shop, read=False, network=False, show_password=True))
-        sides = {"pooler": through(shop), "direct": direct}
+        sides = {"pooler": pooler_dsn(shop), "direct": direct}
         if runtime == "local":
             sides[_DEFAULTS] = until.enter_context(defaults(shop))
         compare("switchover", shop, sides, partial(switch, shop))
@@ -78,7 +78,7 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
 
 def await_ready(shop: Cluster) -> None:
     """Every standby streams, and the guard has seen it: else it would start a killed primary again."""
-    await_whole(shop)
+    await_healthy(shop)
     time.sleep(3)  # it looks every second
 
 
@@ -100,7 +100,7 @@ def with_pgbench(shop: Cluster) -> None:
     pgbench(place, login, "-i", "-q", major=shop.project.spec.postgres)
     whole = 0
     for _ in range(RUNS):
-        await_whole(shop)
+        await_healthy(shop)
         with subprocess.Popen((HAOP, "-C", str(shop.project.root), "switchover", "--yes"), stdout=subprocess.DEVNULL):
             try:
                 pgbench(place, login, "-n", "-c", str(_CLIENTS), "-T", "6", major=shop.project.spec.postgres)
@@ -125,7 +125,7 @@ def defaults(shop: Cluster) -> Iterator[str]:
     )
     environment = {**first.environ(), "HAOP_PORT": str(port), "HAOP_SECRETS": str(other / "secrets")}
     pid = spawn(("sh", str(script)), log=other / "log", run_as=run_as, environment=environment, cwd=Path("/"))
-    conninfo = through(shop).replace(f":{shop.project.spec.sidecars['pooler'].port}/", f":{port}/")
+    conninfo = pooler_dsn(shop).replace(f":{shop.project.spec.sidecars['pooler'].port}/", f":{port}/")
     try:
         wait_until(lambda: answers(conninfo), deadline=30, waiting_for="the second pooler")
         yield conninfo

@@ -18,7 +18,7 @@ from tests.applications.clients import MediaWiki, Miniflux, Synapse
 from tests.applications.writers import writing
 from tests.compose.stacks import apart, ask, docker, left, loaded
 from tests.conftest import require_compose
-from tests.guard.conftest import await_primary, await_watching, await_whole
+from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 HERE = Path(__file__).parent
 APPLICATIONS = [
@@ -47,7 +47,7 @@ def test_an_adopted_application_keeps_its_writes_through_a_kill_a_hang_and_a_swi
             with writing(client, name, acknowledged):
                 fault(primary)
                 await_primary(cluster, but=primary)
-            await_whole(cluster)
+            await_healthy(cluster)
 
         primary = support.primary_of(cluster)
         with writing(client, "switchover", acknowledged):
@@ -61,7 +61,7 @@ def test_an_adopted_application_keeps_its_writes_through_a_kill_a_hang_and_a_swi
         up(stack, client)
         client.write("After down and up")
         assert {*acknowledged, "After down and up"} - client.read() == set()
-        await_whole(cluster)
+        await_healthy(cluster)
 
 
 @contextmanager

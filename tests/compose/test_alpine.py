@@ -8,7 +8,7 @@ from tests import support
 from tests.backup.support import await_archived, restored, take, with_repository, write
 from tests.compose import stacks
 from tests.compose.test_life import SCRIPTS, await_health, with_scripts
-from tests.pooler.support import answers, pooler_table, through
+from tests.pooler.support import answers, pooler_dsn, pooler_table
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,7 @@ def test_nodes_and_pooler_are_healthy(shop):
     assert stacks.execute(shop, "db1", "id -u postgres; readlink /bin/sh").split() == ["70", "/busybox/sh"]
     await_health(shop, support.primary_of(shop), "healthy", "primary")
     await_health(shop, support.standby_of(shop), "healthy", "standby, streaming")
-    wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the pooler")
+    wait_until(lambda: answers(pooler_dsn(shop)), deadline=30, waiting_for="the pooler")
     assert support.sql(shop, "db2", "SELECT count(*) FROM ran", database="shop") == [(3,)]
 
 
@@ -57,7 +57,7 @@ def test_a_failover_loses_no_row_and_the_pooler_follows(shop, haop):
     succeeds(haop, shop, "failover", "--yes")
     succeeds(haop, shop, "rejoin", old, "--yes")
     assert support.sql(shop, old, "TABLE salvaged") == [(42,)]
-    wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the pooler")
+    wait_until(lambda: answers(pooler_dsn(shop)), deadline=30, waiting_for="the pooler")
 
 
 def test_backups_are_taken_verified_and_restored(shop, haop):

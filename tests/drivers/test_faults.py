@@ -13,7 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 from tests.drivers.programs import DRIVERS, Client, Driver, client, lost, prepare, require_drivers
-from tests.guard.conftest import await_watching, await_whole
+from tests.guard.conftest import await_healthy, await_watching
 from tests.tiers.versions import OLDEST
 
 # These read their format only, and connect with psycopg.
@@ -83,7 +83,7 @@ def test_a_fault_costs_a_session_at_most_one_error_and_no_write(haop: Haop, shop
                 old, new = support.primary_of(shop), support.standby_of(shop)
                 inject(old)
                 await_writes_on(new)
-                await_whole(shop)
+                await_healthy(shop)
                 for each in clients:
                     errors[fault, each.name], each.errors = each.errors, []
                     print(fault, each.name, len(errors[fault, each.name]), *errors[fault, each.name][:3], sep="\t")

@@ -1,4 +1,4 @@
-"""An application that knows one host: what it can do through the endpoint, and what a failure costs it."""
+"""An application that connects to the single-address endpoint: which features work, and the cost of a failure."""
 
 import json
 import os
@@ -38,20 +38,24 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 
 def connect(cluster, *, read=False, login=None, **more):
-    """With verify-full and channel binding where the servers have TLS, and no time limit."""
+    """Connect with verify-full and channel binding if the servers have TLS, and without a timeout."""
     place = address(cluster.project.spec, read=read, network=False)
     parameters = (login or cluster.accounts.application).parameters() | more
     return psycopg.connect(host=place.host, port=place.port, autocommit=True, **parameters)
 
 
-def reached(cluster, *, read=False):
+def node_behind_endpoint(cluster, *, read=False):
     with suppress(psycopg.OperationalError), connect(cluster, read=read, connect_timeout=2) as link:
         return link.execute("SHOW cluster_name").fetchone()[0]
     return None
 
 
-def await_reached(cluster, node, *, read=False):
-    wait_until(lambda: reached(cluster, read=read) == node, deadline=60, waiting_for=f"the endpoint to lead to {node}")
+def await_routed_to(cluster, node, *, read=False):
+    wait_until(
+        lambda: node_behind_endpoint(cluster, read=read) == node,
+        deadline=60,
+        waiting_for=f"the endpoint to lead to {node}",
+    )
 
 
 def codes(cluster):
@@ -59,7 +63,7 @@ def codes(cluster):
 
 
 class Writer:
-    """Connects again at once after an error."""
+    """A client that reconnects immediately after an error."""
 
     def __init__(self, cluster):
         self.cluster, self.ids, self.broken, self.refused = cluster, [], [], []
@@ -114,7 +118,7 @@ def await_other_primary(cluster, old):
 
 
 @pytest.mark.core
-def test_a_kill_a_hang_and_a_switchover_cost_each_session_one_reconnect(shop):
+def test_failover_and_switchover_cost_one_reconnect(shop):
     def move(_):
         with guard_hold.hold(shop.project, "switchover"):
             switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
@@ -131,7 +135,7 @@ def test_a_kill_a_hang_and_a_switchover_cost_each_session_one_reconnect(shop):
         support.await_health(shop, 90)
 
 
-def test_everything_that_a_session_can_do_works(shop):
+def test_session_features_work_through_endpoint(shop):
     admin = shop.accounts.admin
     with connect(shop, options="-c statement_timeout=1234") as listener, connect(shop, login=admin) as other:
         assert listener.execute("SHOW statement_timeout").fetchone() == ("1234ms",)
@@ -151,7 +155,7 @@ def test_everything_that_a_session_can_do_works(shop):
         assert link.execute("IDENTIFY_SYSTEM", prepare=False).fetchone()
 
 
-def test_sessions_stay_if_only_the_endpoints_own_is_ended(shop):
+def test_terminated_health_check_keeps_client_sessions(shop):
     own = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop_endpoint'"
     primary = support.primary_of(shop)
     with writing(shop) as writers:
@@ -161,29 +165,29 @@ def test_sessions_stay_if_only_the_endpoints_own_is_ended(shop):
     assert [writer.broken + writer.refused for writer in writers] == [[]] * 4
 
 
-def test_a_warning_at_each_login_does_not_close_it(shop):
-    """As that of a changed collation; a setting that a role may not have gives one, too."""
+def test_login_warning_does_not_close_endpoint(shop):
+    """A collation version mismatch causes such a warning; so does an invalid role setting."""
     primary, role = support.primary_of(shop), shop.secrets.monitor_user
     own = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'haop_endpoint'"
     support.sql(shop, primary, f"ALTER ROLE {role} SET default_text_search_config = 'pg_catalog.missing'")
     try:
         assert support.sql(shop, primary, own)
-        await_reached(shop, primary)
+        await_routed_to(shop, primary)
     finally:
         support.sql(shop, primary, f"ALTER ROLE {role} RESET default_text_search_config")
 
 
-def test_reads_have_a_standby_while_one_streams(shop):
+def test_read_endpoint_prefers_streaming_standby(shop):
     primary, standby = support.primary_of(shop), support.standby_of(shop)
-    await_reached(shop, standby, read=True)
+    await_routed_to(shop, standby, read=True)
     with guard_hold.hold(shop.project, "test"):
         shop.runtime.stop(standby)
-        await_reached(shop, primary, read=True)
+        await_routed_to(shop, primary, read=True)
         up(shop, Quiet())
-    await_reached(shop, standby, read=True)
+    await_routed_to(shop, standby, read=True)
 
 
-def test_without_a_primary_a_connection_waits_and_reaches_no_standby(shop):
+def test_connection_waits_without_primary(shop):
     primary = support.primary_of(shop)
     with guard_hold.hold(shop.project, "test"), ThreadPoolExecutor(1) as pool:
         shop.runtime.stop(primary)
@@ -191,41 +195,41 @@ def test_without_a_primary_a_connection_waits_and_reaches_no_standby(shop):
         with pytest.raises(psycopg.errors.ConnectionTimeout):
             connect(shop, connect_timeout=2)
         assert not waiting.done()
-        shop.runtime.start(shop.services()[primary])  # as after a reboot: no command tells the endpoint
+        shop.runtime.start(shop.services()[primary])  # as after a reboot: no command notifies the endpoint
         with waiting.result() as link:
             assert link.execute("SHOW cluster_name").fetchone() == (primary,)
     support.await_health(shop, 90)
 
 
-def test_data_that_are_marked_as_fenced_get_no_client(shop):
+def test_fenced_node_gets_no_connections(shop):
     primary = support.primary_of(shop)
     with connect(shop) as before:
         support.by_hand(shop, primary, 'touch "$PGDATA/FENCED.txt"')
         try:
             with pytest.raises(psycopg.OperationalError):
                 before.execute("SELECT pg_sleep(30)")
-            assert reached(shop) is None
+            assert node_behind_endpoint(shop) is None
             assert "endpoint-refused" in codes(shop)
         finally:
             support.by_hand(shop, primary, 'rm "$PGDATA/FENCED.txt"')
-    await_reached(shop, primary)
+    await_routed_to(shop, primary)
 
 
-def test_writes_do_not_go_back_to_an_older_timeline_until_the_newer_one_is_void(shop):
+def test_endpoint_avoids_older_timeline_until_rebuild(shop):
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     with guard_hold.hold(shop.project, "test"), connect(shop) as before:
         support.sql(shop, standby, "SELECT pg_promote()")
-        await_reached(shop, standby)
+        await_routed_to(shop, standby)
         with pytest.raises(psycopg.OperationalError):
             before.execute("SELECT 1")
         shop.runtime.stop(standby)
-        assert reached(shop) is None
+        assert node_behind_endpoint(shop) is None
         rebuild.execute(shop, standby, Quiet())
-    await_reached(shop, primary)
+    await_routed_to(shop, primary)
     support.await_health(shop, 90)
 
 
-def test_the_guard_starts_it_again_and_a_drill_proves_it(haop, shop):
+def test_guard_restarts_killed_endpoint_in_drill(haop, shop):
     done = haop("-C", str(shop.project.root), "drill", "run", "endpoint-killed", "--yes", "--json")
     assert done.code == 0, done
     report = json.loads(done.out)
@@ -235,19 +239,19 @@ def test_the_guard_starts_it_again_and_a_drill_proves_it(haop, shop):
     assert "endpoint-restarted" in codes(shop)
 
 
-@only_local  # the same script; here its processes are at hand
-def test_a_killed_haproxy_is_started_again_without_haop(shop):
+@only_local  # the script is the same on both runtimes; local processes are easier to signal
+def test_killed_haproxy_restarts_without_haop(shop):
     script = support.local(shop).data.process("endpoint-replica")
     (server,) = (child for child in script.children() if child.name() == "haproxy")
     with guard_hold.hold(shop.project, "test"):
         os.kill(server.pid, signal.SIGKILL)
         psutil.wait_procs([server], timeout=10)
-        await_reached(shop, support.standby_of(shop), read=True)
+        await_routed_to(shop, support.standby_of(shop), read=True)
     assert "HAProxy was killed" in "".join(line.message for line in shop.runtime.logs(["endpoint-replica"]))
 
 
 @pytest.mark.parametrize(("option", "route"), [((), "endpoint"), (("--route", "direct"), "direct")])
-def test_a_drill_goes_through_it_unless_told_otherwise(haop, shop, option, route):
+def test_drill_uses_endpoint_by_default(haop, shop, option, route):
     done = haop("-C", str(shop.project.root), "drill", "failover", "--yes", "--json", *option)
     assert done.code == 0, done
     assert json.loads(done.out)["settings"]["route"] == route
@@ -255,8 +259,8 @@ def test_a_drill_goes_through_it_unless_told_otherwise(haop, shop, option, route
 
 
 @only_compose
-def test_the_network_has_both_names_and_verify_full_accepts_them(shop):
-    await_reached(shop, support.standby_of(shop), read=True)
+def test_endpoint_hostnames_pass_verify_full(shop):
+    await_routed_to(shop, support.standby_of(shop), read=True)
     ask = 'PGPASSWORD=$(cat /run/secrets/owner_password) psql -XAt -c "SELECT pg_is_in_recovery()" "%s"'
     address = "host=%s user=shop sslmode=verify-full sslrootcert=/run/secrets/ca.crt channel_binding=require"
     answers = [stacks.execute(shop, "db1", ask % (address % host)).strip() for host in ("db", "db-replica")]
@@ -280,7 +284,7 @@ def test_a_client_of_another_network_is_rejected(shop):
         stacks.docker("network", "rm", network)
 
 
-def test_an_application_that_keeps_writing_to_a_standby_is_a_finding(shop):
+def test_repeated_writes_to_standby_are_reported(shop):
     standby = support.standby_of(shop)
 
     def write():
@@ -298,7 +302,7 @@ def test_an_application_that_keeps_writing_to_a_standby_is_a_finding(shop):
     (finding,) = (each for each in found.findings if each.code == "writes-to-standby")
     assert f"(shop web) keeps writing to the standby {standby}" in finding.message
     assert (str(found.health), status.disturbance(shop, found)) == ("degraded", None)
-    with guard_hold.hold(shop.project, "test"):  # which also ends the finding, for the next test
+    with guard_hold.hold(shop.project, "test"):  # the switchover also clears the finding for the next test
         switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
 
 
@@ -309,7 +313,7 @@ def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, m
         second = Cluster.of(load(first.project.root))
         try:
             assert not [each for each in up(second, Quiet()).findings if each.severity in {"error", "warning"}]
-            assert reached(second) == "db1"
+            assert node_behind_endpoint(second) == "db1"
             node = f'[[nodes]]\nname = "db3"\nport = {support.free_ports(1)}\n\n[objectives]'
             config.write_text(re.sub(r"(?m)^\[objectives\]", node, config.read_text()))
             second = Cluster.of(load(first.project.root))
@@ -317,7 +321,7 @@ def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, m
                 assert "restart-needed" not in {each.code for each in up(second, Quiet()).findings}
                 kept.execute("SELECT 1")
             switchover.execute(second, switchover.plan(second, "db3"), Quiet(), lambda *_: None)
-            assert reached(second) == "db3"
+            assert node_behind_endpoint(second) == "db3"
             assert second.runtime.state("endpoint").state is State.RUNNING
         finally:
             support.end(second)

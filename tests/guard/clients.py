@@ -1,4 +1,4 @@
-"""Clients that know nothing of haop: one as an application connects, one aimed straight at a node."""
+"""Plain psycopg clients: one with a multi-host connection string, two that connect directly to one node."""
 
 import itertools
 import threading
@@ -14,18 +14,18 @@ from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 from tests import support
 
-PROBE = "haop test"  # it writes to standbys on purpose, which `haop status` reports of any other name
+PROBE = "haop test"  # these clients write to standbys on purpose; `haop status` would report any other name
 _PACE, _DEADLINE = 0.01, 1.0
 
 
 @dataclass
 class Client:
-    """Inserts numbers, one after the other, and remembers which were acknowledged, and when."""
+    """Inserts consecutive numbers and records which were acknowledged, and when."""
 
     conninfo: str
     numbers: Iterator[int]
-    keeps: bool = True  # its connection, as long as that works
-    acknowledged: dict[int, float] = field(default_factory=dict)  # monotonic: when its INSERT was begun
+    persistent: bool = True  # reuse the connection until it fails
+    acknowledged: dict[int, float] = field(default_factory=dict)  # number -> monotonic start time of its INSERT
 
     def run(self, until: threading.Event) -> None:
         link: psycopg.Connection[tuple[object, ...]] | None = None
@@ -33,31 +33,30 @@ class Client:
             number, begun = next(self.numbers), time.monotonic()
             try:
                 link = link or psycopg.connect(self.conninfo, autocommit=True, application_name=PROBE)
-                with cut_off(link):
+                with statement_deadline(link):
                     link.execute("INSERT INTO ledger VALUES (%s)", [number])
                 self.acknowledged[number] = begun
             except psycopg.Error:
-                _closed(link)
+                _close(link)
                 link = None
-            if not self.keeps:
-                _closed(link)
+            if not self.persistent:
+                _close(link)
                 link = None
-        _closed(link)
+        _close(link)
 
     def since(self, moment: float) -> list[int]:
         return [number for number, begun in self.acknowledged.copy().items() if begun > moment]
 
 
-def _closed(link: "psycopg.Connection[tuple[object, ...]] | None") -> None:
-    """Also None, for what no longer has one."""
+def _close(link: "psycopg.Connection[tuple[object, ...]] | None") -> None:
     if link is not None:
         link.close()
 
 
 @contextmanager
-def cut_off(link: "psycopg.Connection[tuple[object, ...]]") -> Iterator[None]:
-    """A statement that is not answered within the deadline ends with its connection: the socket is shut."""
-    timer = threading.Timer(_DEADLINE, _shut, [link.fileno()])
+def statement_deadline(link: "psycopg.Connection[tuple[object, ...]]") -> Iterator[None]:
+    """Shut down the socket if a statement gets no answer within the deadline."""
+    timer = threading.Timer(_DEADLINE, _shutdown_socket, [link.fileno()])
     timer.start()
     try:
         yield
@@ -65,14 +64,14 @@ def cut_off(link: "psycopg.Connection[tuple[object, ...]]") -> Iterator[None]:
         timer.cancel()
 
 
-def _shut(number: int) -> None:
+def _shutdown_socket(number: int) -> None:
     import os
     import socket
 
     with suppress(OSError):
-        door = socket.socket(fileno=os.dup(number))
-        door.shutdown(socket.SHUT_RDWR)
-        door.close()
+        sock = socket.socket(fileno=os.dup(number))
+        sock.shutdown(socket.SHUT_RDWR)
+        sock.close()
 
 
 @dataclass
@@ -81,26 +80,26 @@ class Clients:
 
     cluster: Cluster
     application: Client
-    straight: tuple[Client, Client]  # at the primary of the beginning: on one connection, and on new ones
+    direct: tuple[Client, Client]  # to the initial primary: one persistent connection, one reconnecting
 
     def acknowledged(self) -> set[int]:
-        return {number for client in (self.application, *self.straight) for number in client.acknowledged.copy()}
+        return {number for client in (self.application, *self.direct) for number in client.acknowledged.copy()}
 
     def lost(self) -> set[int]:
-        """What was acknowledged and the primary does not have."""
-        told = self.acknowledged()
+        """Acknowledged rows that are missing on the primary."""
+        acknowledged = self.acknowledged()
         rows = support.sql(self.cluster, support.primary_of(self.cluster), "SELECT id FROM ledger", database="shop")
-        return told - {int(str(row[0])) for row in rows}
+        return acknowledged - {int(str(row[0])) for row in rows}
 
     def await_writes(self) -> None:
-        """The application's writes are acknowledged, now."""
+        """Wait until new writes of the application are acknowledged."""
         now = time.monotonic()
         wait_until(lambda: len(self.application.since(now)) > 5, deadline=90, waiting_for="writes of the application")
 
 
 @contextmanager
 def clients(cluster: Cluster) -> Iterator[Clients]:
-    """Clients at work for as long as this is open."""
+    """Run the clients for the duration of the context."""
     old, spec, login = support.primary_of(cluster), cluster.project.spec, cluster.accounts.application
     support.sql(
         cluster,
@@ -111,14 +110,14 @@ def clients(cluster: Cluster) -> Iterator[Clients]:
     )
     names = [old, *(node.name for node in spec.nodes if node.name != old)]
     numbers = itertools.count(1)
-    whole, alone = (_conninfo(cluster, chosen, login) for chosen in (names, [old]))
+    multi_host, single_host = (_conninfo(cluster, chosen, login) for chosen in (names, [old]))
     made = Clients(
         cluster,
-        Client(f"{whole} target_session_attrs=read-write", numbers),
-        (Client(alone, numbers), Client(alone, numbers, keeps=False)),
+        Client(f"{multi_host} target_session_attrs=read-write", numbers),
+        (Client(single_host, numbers), Client(single_host, numbers, persistent=False)),
     )
     until = threading.Event()
-    threads = [threading.Thread(target=client.run, args=(until,)) for client in (made.application, *made.straight)]
+    threads = [threading.Thread(target=client.run, args=(until,)) for client in (made.application, *made.direct)]
     for thread in threads:
         thread.start()
     try:

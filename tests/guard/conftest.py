@@ -1,4 +1,4 @@
-"""Clusters with a guard: one a runtime and module, whole before each test and whole after it."""
+"""Clusters with a guard: one per runtime and module, healthy before and after each test."""
 
 import json
 from collections.abc import Iterator
@@ -35,16 +35,16 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     assert process.running_guard(shared.project)
     await_watching(shared)
     yield shared
-    await_whole(shared)
+    await_healthy(shared)
 
 
 def await_watching(cluster: Cluster) -> None:
-    """Its guard has seen everything that it needs."""
+    """Wait until the guard is active and has identified the primary."""
     wait_until(lambda: _watches(cluster), deadline=60, waiting_for="the guard to watch")
 
 
 def _watches(cluster: Cluster) -> bool:
-    """It may have been started a moment ago."""
+    """The state file is missing if the guard has only just started."""
     try:
         seen = json.loads((cluster.project.state / "guard" / "state.json").read_text())
     except FileNotFoundError:
@@ -52,30 +52,30 @@ def _watches(cluster: Cluster) -> bool:
     return bool(seen["doing"] == "watches" and seen["primary"] == support.primary_of(cluster))
 
 
-def await_whole(cluster: Cluster) -> None:
-    """The guard brings everything back by itself."""
-    with _evidence(cluster):
+def await_healthy(cluster: Cluster) -> None:
+    """Wait until the guard has repaired the cluster without help."""
+    with _diagnostics_on_timeout(cluster):
         wait_until(
             lambda: status.observe(cluster).health is Health.HEALTHY,
             deadline=120,
             pause=0.2,
-            waiting_for="a whole cluster",
+            waiting_for="a healthy cluster",
         )
 
 
 def await_primary(cluster: Cluster, *, but: str) -> str:
-    """Another node than that one is primary."""
+    """Wait until a node other than `but` is primary, and return its name."""
 
     def found() -> str | None:
         return next((node.name for node in cluster.engine.observe().primaries if node.name != but), None)
 
-    with _evidence(cluster):
+    with _diagnostics_on_timeout(cluster):
         return wait_until(found, deadline=60, pause=0.05, waiting_for=f"another primary than {but}")
 
 
 @contextmanager
-def _evidence(cluster: Cluster) -> Iterator[None]:
-    """What there is to see where the guard did not get there."""
+def _diagnostics_on_timeout(cluster: Cluster) -> Iterator[None]:
+    """On a timeout, fail with the findings, the latest events and the guard's log."""
     try:
         yield
     except DeadlineExceeded as error:

@@ -1,4 +1,4 @@
-"""What the guard has recorded."""
+"""Read the guard's events from the audit trail."""
 
 from haop.cluster import Cluster
 from haop.system.waiting import wait_until
@@ -10,5 +10,5 @@ def events(cluster: Cluster, action: str) -> list[str]:
 
 
 def await_event(cluster: Cluster, action: str) -> str:
-    """Details of the newest: clients write again a moment before the guard has recorded why they can."""
+    """Details of the latest such event. Clients can write again shortly before the guard records it."""
     return wait_until(lambda: events(cluster, action), deadline=30, waiting_for=f"the event {action}")[-1]

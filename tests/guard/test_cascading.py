@@ -1,4 +1,4 @@
-"""A standby that follows another standby, or asks it in vain, is led to the primary: by the guard, and by commands."""
+"""The guard and the commands repoint a standby to the primary if its primary_conninfo names another standby."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 
-_QUICK = {"autovacuum": "off", "checkpoint_timeout": "1h"}  # nothing but the test writes a checkpoint
+_QUICK = {"autovacuum": "off", "checkpoint_timeout": "1h"}  # only the test triggers checkpoints
 
 
 @contextmanager
@@ -34,36 +34,36 @@ def three(runtime: str) -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(three: Cluster) -> Cluster:
-    return unwatched(three)
+    return without_guard(three)
 
 
-def unwatched(cluster: Cluster) -> Cluster:
-    """Whole, and its guard does not work yet."""
+def without_guard(cluster: Cluster) -> Cluster:
+    """Make the cluster healthy and stop its guard."""
     up(cluster, Quiet())
     process.stop(cluster.project)
     return cluster
 
 
-@pytest.mark.parametrize("slot", [True, False], ids=["cascades", "asks in vain"])
-def test_the_guard_leads_a_standby_to_the_primary(shop: Cluster, slot: bool) -> None:
-    primary, near, far = names(shop)
+@pytest.mark.parametrize("slot", [True, False], ids=["cascades", "without slot"])
+def test_guard_repoints_cascading_standby(shop: Cluster, slot: bool) -> None:
+    primary, near, far = node_names(shop)
     follow(shop, far, near, slot=slot)
     process.ensure(shop.project)
-    wait_until(lambda: shop.engine.observe().streams(far), deadline=60, waiting_for="it to stream from the primary")
+    wait_until(lambda: shop.engine.observe().streams(far), deadline=60, waiting_for="the standby to stream")
     assert upstream(shop, far) == shop.runtime.endpoint(primary, peers=True).port
 
 
-def test_the_guard_leads_a_standby_that_lets_nobody_in_to_the_primary(shop: Cluster) -> None:
-    _, near, far = names(shop)
-    leave_inconsistent(shop, far, near)
+def test_guard_repoints_inconsistent_standby(shop: Cluster) -> None:
+    _, near, far = node_names(shop)
+    make_inconsistent(shop, far, near)
     process.ensure(shop.project)
-    wait_until(lambda: shop.engine.observe().streams(far), deadline=90, waiting_for="it to stream from the primary")
+    wait_until(lambda: shop.engine.observe().streams(far), deadline=90, waiting_for="the standby to stream")
 
 
 @pytest.mark.parametrize("command", ["up", "rejoin"])
-def test_commands_lead_a_standby_that_lets_nobody_in_to_the_primary(shop: Cluster, command: str) -> None:
-    _, near, far = names(shop)
-    leave_inconsistent(shop, far, near)
+def test_commands_repoint_inconsistent_standby(shop: Cluster, command: str) -> None:
+    _, near, far = node_names(shop)
+    make_inconsistent(shop, far, near)
     if command == "up":
         up(shop, Quiet())
     else:
@@ -71,7 +71,7 @@ def test_commands_lead_a_standby_that_lets_nobody_in_to_the_primary(shop: Cluste
     assert shop.engine.observe().streams(far)
 
 
-def names(cluster: Cluster) -> tuple[str, str, str]:
+def node_names(cluster: Cluster) -> tuple[str, str, str]:
     """The primary, and two standbys."""
     primary = support.primary_of(cluster)
     near, far = (node.name for node in cluster.project.spec.nodes if node.name != primary)
@@ -83,45 +83,47 @@ def upstream(cluster: Cluster, node: str) -> int:
 
 
 def follow(cluster: Cluster, far: str, near: str, *, slot: bool) -> None:
-    """A running standby follows another, which has a slot for it or not."""
+    """Point the running standby `far` at the standby `near`, with or without a replication slot."""
     if slot:
         support.sql(cluster, near, f"SELECT pg_create_physical_replication_slot('{far}', true)")
     support.streaming(cluster).repoint(far, near)
-    wait_until(lambda: not cluster.engine.observe().streams(far), deadline=30, waiting_for="it to leave the primary")
+    wait_until(lambda: not cluster.engine.observe().streams(far), deadline=30, waiting_for="the stream to stop")
 
 
-def leave_inconsistent(cluster: Cluster, far: str, near: str) -> None:
-    """It lacks WAL that it needs to become consistent, and asks another standby for it, which has no slot for it."""
+def make_inconsistent(cluster: Cluster, far: str, near: str) -> None:
+    """Leave `far` without the WAL to reach consistency, pointed at `near`, which has no slot for it."""
     primary = support.primary_of(cluster)
     support.sql(cluster, primary, "CHECKPOINT")
-    replayed(cluster, far)
-    leave_without_wal(cluster, far, near)
+    await_replay(cluster, far)
+    stop_without_wal(cluster, far, near)
     support.sql(cluster, near, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
     start_inconsistent(cluster, far, primary)
 
 
 def start_inconsistent(cluster: Cluster, far: str, primary: str) -> None:
-    """It lets nobody in; the node script finds no primary, and leaves whom it follows as it was told."""
+    """Start `far`, which refuses connections. The primary is frozen, so the node script keeps primary_conninfo."""
     cluster.runtime.pause(primary)
     try:
         cluster.runtime.start(cluster.services()[far])
         consistent = "in recovery, not yet consistent"
-        wait_until(lambda: reason(cluster, far) == consistent, deadline=60, waiting_for="it to let nobody in")
+        wait_until(
+            lambda: unreachable_reason(cluster, far) == consistent, deadline=60, waiting_for="an inconsistent standby"
+        )
     finally:
         cluster.runtime.resume(primary)
-    wait_until(lambda: cluster.engine.observe().primary, deadline=30, waiting_for="the primary to go on")
+    wait_until(lambda: cluster.engine.observe().primary, deadline=30, waiting_for="the primary to resume")
 
 
-def leave_without_wal(cluster: Cluster, far: str, near: str) -> None:
-    """It has stopped, needs more WAL than it has, and will ask that node for it."""
+def stop_without_wal(cluster: Cluster, far: str, near: str) -> None:
+    """Stop `far`, delete WAL that it needs, and point its primary_conninfo at `near`."""
     primary = support.primary_of(cluster)
     support.sql(cluster, primary, "CREATE TABLE wal (id int)")
     for _ in range(2):
         support.sql(cluster, primary, "SELECT pg_switch_wal()")
         support.sql(cluster, primary, "INSERT INTO wal VALUES (1)")
-    # Files are removed only once the control file says that what comes before is needed.
+    # Delete segments only after the control file records that recovery needs them.
     support.sql(cluster, primary, "DROP TABLE wal")
-    replayed(cluster, far)
+    await_replay(cluster, far)
     cluster.runtime.stop(far)
     place, mine = cluster.runtime.endpoint(near, peers=True), cluster.runtime.endpoint(primary, peers=True)
     support.by_hand(
@@ -134,14 +136,14 @@ def leave_without_wal(cluster: Cluster, far: str, near: str) -> None:
     )
 
 
-def reason(cluster: Cluster, node: str) -> str:
+def unreachable_reason(cluster: Cluster, node: str) -> str:
     return str(getattr(cluster.engine.observe().node(node), "reason", ""))
 
 
-def replayed(cluster: Cluster, node: str) -> None:
+def await_replay(cluster: Cluster, node: str) -> None:
     end = support.sql(cluster, support.primary_of(cluster), "SELECT pg_current_wal_flush_lsn()::text")[0][0]
     wait_until(
         lambda: support.sql(cluster, node, f"SELECT pg_last_wal_replay_lsn() >= '{end}'") == [(True,)],
         deadline=60,
-        waiting_for="it to replay everything",
+        waiting_for="the standby to replay all WAL",
     )

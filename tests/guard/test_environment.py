@@ -1,4 +1,4 @@
-"""The guard sees what the command saw, and `haop status` reports one that does not, or that runs older code."""
+"""The guard inherits the command's environment; `haop status` reports a guard with a wrong one or older code."""
 
 import json
 import os
@@ -21,7 +21,7 @@ from tests.support import Quiet
 
 
 class EmptyDocker(BaseHTTPRequestHandler):
-    """An engine without containers and volumes."""
+    """A fake Docker daemon without containers and volumes."""
 
     def do_GET(self):
         path = self.path.partition("?")[0]
@@ -74,9 +74,9 @@ def assert_reported_and_replaced(cluster, haop, reason):
     assert process.running_guard(cluster.project).pid != before.pid
 
 
-@only_local  # the same code starts it on both runtimes
+@only_local  # the same code starts the guard on both runtimes
 @pytest.mark.core
-def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypatch):
+def test_guard_inherits_environment_of_up(shared, folder, monkeypatch):
     wanted = {
         "DOCKER_HOST": f"unix://{folder}/docker.sock",
         "DOCKER_CONTEXT": "rootless",
@@ -99,8 +99,8 @@ def test_the_guard_of_up_gets_the_commands_environment(shared, folder, monkeypat
     assert "OTHER_TOKEN" not in found
 
 
-@only_local  # containers bring their own programs
-def test_up_replaces_a_guard_that_uses_other_programs(shared, monkeypatch):
+@only_local  # containers have their own binaries
+def test_up_replaces_guard_with_different_bindir(shared, monkeypatch):
     before = start_guard(shared)
     monkeypatch.setenv("HAOP_PG_BINDIR", str(installation(shared.project.spec.postgres).bindir))
     FEATURE.after_up(shared, Quiet())
@@ -110,7 +110,7 @@ def test_up_replaces_a_guard_that_uses_other_programs(shared, monkeypatch):
 
 
 @only_local  # see above
-def test_a_guard_without_postgresqls_programs_is_an_error(shared, haop, folder):
+def test_guard_without_postgresql_binaries_is_an_error(shared, haop, folder):
     start_guard(shared, HAOP_PG_BINDIR=str(folder))
     assert_reported_and_replaced(shared, haop, "does not have all of PostgreSQL's programs")
 
@@ -123,14 +123,14 @@ def test_a_guard_without_docker_is_an_error(shared, haop, folder):
 
 @only_compose
 @pytest.mark.core("compose")
-def test_a_guard_that_asks_another_docker_is_an_error(shared, haop, folder):
+def test_guard_with_wrong_docker_host_is_an_error(shared, haop, folder):
     with empty_docker(folder / "docker.sock") as address:
         start_guard(shared, DOCKER_HOST=address)
         assert_reported_and_replaced(shared, haop, "the guard's Docker has no running node")
 
 
-@only_local  # the record is the same on both runtimes
-def test_status_reports_a_guard_of_the_first_releases(shared, haop):
+@only_local  # the lock file is the same on both runtimes
+def test_status_reports_guard_of_early_release(shared, haop):
     root, lock = str(shared.project.root), shared.project.state / "guard" / "lock"
     start_guard(shared)
     assert guard_findings(shared) == []
@@ -156,7 +156,7 @@ def test_status_reports_a_guard_of_the_first_releases(shared, haop):
         (haop.__version__, True, 0, False),
     ],
 )
-def test_which_code_is_older(version, elsewhere, modified, older):
+def test_outdated_guard_code_is_detected(version, elsewhere, modified, older):
     package = "/elsewhere/haop" if elsewhere else haop.__path__[0]
     guard = process.GuardProcess(
         pid=1, process=None, since="", runs_with="", version=version, package=package, modified=modified

@@ -1,4 +1,4 @@
-"""The guard holds fences: what serves the data of a fenced node is ended, paused or not."""
+"""The guard enforces fencing: it kills a server on a fenced data directory, even while paused."""
 
 from haop.cluster import Cluster
 from haop.operations import failover
@@ -8,18 +8,18 @@ from tests import support
 from tests.guard.events import await_event
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
-def test_what_serves_fenced_data_is_ended_by_a_paused_guard_as_well(shop: Cluster) -> None:
+def test_paused_guard_kills_server_on_fenced_data(shop: Cluster) -> None:
     old = support.primary_of(shop)
     guard_hold.pause(shop.project, None, "a test")
     shop.runtime.kill(old)
     with guard_hold.hold(shop.project, "failover"):
-        failover.execute(shop, None, quiet)
+        failover.execute(shop, None, ignore_event)
     with support.started_by_hand(shop, old):
         assert await_event(shop, "guard kill intruder").startswith("fenced, but ")
         wait_until(lambda: not shop.runtime.state(old).intruder, deadline=20, waiting_for=f"{old} to be gone")
     assert shop.runtime.state(old).fenced, "paused, it does no more than that"
-    guard_hold.resume(shop.project)  # and then it brings the node back
+    guard_hold.resume(shop.project)  # the guard then rejoins the node

@@ -1,4 +1,4 @@
-"""A standby that can become consistent only with WAL that its primary has lost is known to need a clone."""
+"""A standby needs a rebuild if it can reach consistency only with WAL that the primary does not have."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,14 @@ from haop.operations import failover, rebuild, rejoin, status
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.guard.test_cascading import leave_without_wal, names, replayed, start_inconsistent, three_nodes, unwatched
+from tests.guard.test_cascading import (
+    await_replay,
+    node_names,
+    start_inconsistent,
+    stop_without_wal,
+    three_nodes,
+    without_guard,
+)
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
@@ -25,13 +32,13 @@ def three(runtime: str) -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(three: Cluster) -> Cluster:
-    return unwatched(three)
+    return without_guard(three)
 
 
 @pytest.mark.parametrize("by", ["guard", "up", "rejoin"])
-def test_who_waits_for_what_is_lost_is_told_to_need_a_clone(shop: Cluster, by: str) -> None:
-    """It cannot be rewound either: pg_rewind reads that WAL, too."""
-    near, far = lose(shop)
+def test_standby_missing_wal_needs_rebuild(shop: Cluster, by: str) -> None:
+    """pg_rewind cannot help, because it needs that WAL too."""
+    near, far = fail_over_losing_wal(shop)
     if by == "guard":
         process.ensure(shop.project)
     elif by == "up":
@@ -39,26 +46,26 @@ def test_who_waits_for_what_is_lost_is_told_to_need_a_clone(shop: Cluster, by: s
     else:
         with pytest.raises(HaopError, match="a fresh clone is needed"):
             rejoin.execute(shop, far, lambda _event, _node: None)
-    wait_until(lambda: shop.runtime.state(far).needs_rebuild, deadline=60, waiting_for="it to be known")
+    wait_until(lambda: shop.runtime.state(far).needs_rebuild, deadline=60, waiting_for="the missing WAL to be detected")
     assert {code for code, _, node in assert_all_agree(shop) if node == far} == {"fenced", "slot-inactive"}
     hints = [found.hint or "" for found in status.observe(shop).findings if found.node == far]
     assert hints
     assert all(hint.endswith(f"haop rebuild {far}") for hint in hints)
     rebuild.execute(shop, far, Quiet())
     support.sql(shop, near, "CREATE TABLE after (id int)")
-    replayed(shop, far)
+    await_replay(shop, far)
     assert support.sql(shop, far, "SELECT relname FROM pg_class WHERE relname IN ('lost', 'after')") == [("after",)]
     support.sql(shop, near, "DROP TABLE after")
 
 
-def lose(cluster: Cluster) -> tuple[str, str]:
-    """A primary that was promoted without what another standby has replayed, and that one, which lets nobody in."""
-    primary, near, far = names(cluster)
+def fail_over_losing_wal(cluster: Cluster) -> tuple[str, str]:
+    """Promote a standby that lacks WAL which the other has replayed. Return the new primary and that other standby."""
+    primary, near, far = node_names(cluster)
     support.sql(cluster, primary, "CHECKPOINT")
-    replayed(cluster, near)
+    await_replay(cluster, near)
     support.cut_stream(cluster, near)
     support.sql(cluster, primary, "CREATE TABLE lost (id int)")
-    leave_without_wal(cluster, far, near)
+    stop_without_wal(cluster, far, near)
     cluster.runtime.kill(primary)
     support.by_hand(cluster, primary, 'rm -rf "$PGDATA"/*')
     done = failover.execute(cluster, near, lambda _event, _node: None, accept_loss=True)
@@ -67,6 +74,6 @@ def lose(cluster: Cluster) -> tuple[str, str]:
     wait_until(
         lambda: following.needs_lost_wal(support.streaming(cluster), far, near),
         deadline=30,
-        waiting_for="it to be known",
+        waiting_for="the missing WAL to be detected",
     )
     return near, far

@@ -1,4 +1,4 @@
-"""The guard runs when little else does, and hands its priority to nobody."""
+"""The guard raises its scheduling priority, and its child processes do not inherit it."""
 
 import json
 import os
@@ -18,7 +18,7 @@ from haop.system import priority
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
-from tests.guard.conftest import await_primary, await_whole
+from tests.guard.conftest import await_healthy, await_primary
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only on Linux the guard raises its priority")
 WITHOUT_RIGHTS = """
@@ -45,9 +45,9 @@ def postmaster(cluster: Cluster, node: str) -> psutil.Process:
 
 
 @only_local  # containers are no children of the guard
-def test_it_has_what_it_says_and_a_server_that_it_starts_has_not(haop: Haop, shop: Cluster) -> None:
-    told = json.loads(haop("-C", str(shop.project.root), "guard", "status", "--json").out)
-    guard, got = psutil.Process(told["pid"]), priority.Priority(**told["priority"])
+def test_guard_priority_is_not_inherited(haop: Haop, shop: Cluster) -> None:
+    reported = json.loads(haop("-C", str(shop.project.root), "guard", "status", "--json").out)
+    guard, got = psutil.Process(reported["pid"]), priority.Priority(**reported["priority"])
     assert f"priority: {got}\n" in haop("-C", str(shop.project.root), "guard", "status").out
     may = not subprocess.run(("chrt", "--rr", "1", "true"), capture_output=True, check=False).returncode
     assert (got.cpu == "real-time") == (os.sched_getscheduler(guard.pid) == os.SCHED_RR) == may
@@ -55,19 +55,19 @@ def test_it_has_what_it_says_and_a_server_that_it_starts_has_not(haop: Haop, sho
     assert priority_of(guard.pid) != priority_of(os.getpid())
     shop.runtime.kill(old := support.primary_of(shop))
     await_primary(shop, but=old)
-    await_whole(shop)
+    await_healthy(shop)
     assert postmaster(shop, old).ppid() == guard.pid
     assert priority_of(postmaster(shop, old).pid) == priority_of(os.getpid())
 
 
 @pytest.mark.quick
-def test_a_user_without_rights_gets_what_everybody_may_have() -> None:
+def test_unprivileged_user_gets_best_effort_priority() -> None:
     done = subprocess.run((sys.executable, "-c", WITHOUT_RIGHTS), capture_output=True, text=True, check=False)
     assert done.stdout == "CPU nice 19, I/O best-effort 0, memory not locked True\n", done.stderr
 
 
 @pytest.mark.quick
-def test_lateness_is_known_while_it_lasts_and_until_the_next_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scheduling_delay_is_reported_until_next_wakeup(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(priority, "monotonic", iter((0.0, 2.5, 3.5, 3.6, 4.0, 4.1)).__next__)
     lateness = priority.Lateness()
     assert lateness.seconds() == 2
@@ -78,11 +78,9 @@ def test_lateness_is_known_while_it_lasts_and_until_the_next_turn(monkeypatch: p
 
 
 @only_local  # the same on containers
-def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The lateness is a fake: a machine that is so busy would break the other tests."""
-    monkeypatch.setattr(shop.runtime, "frozen", lambda _: False)  # it only does not answer
+def test_no_failover_on_timeout_while_machine_is_overloaded(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The scheduling delay is faked: a machine that is really so busy would break the other tests."""
+    monkeypatch.setattr(shop.runtime, "frozen", lambda _: False)  # the node only appears unresponsive
     process.stop(shop.project)
     old, until, late = support.primary_of(shop), threading.Event(), [1.0]
     with process.hold_lock(shop.project) as lock:
@@ -95,7 +93,7 @@ def test_silence_proves_nothing_while_the_machine_lets_everybody_else_wait(
                 waiting_for="the guard to see the primary",
             )
             shop.runtime.pause(old)
-            time.sleep(3)  # nothing is to happen
+            time.sleep(3)  # no failover may happen meanwhile
             assert not shop.runtime.state(old).fenced
             late[0] = 0.0
             await_primary(shop, but=old)

@@ -1,4 +1,4 @@
-"""Ordinary settings of servers, databases and roles stop no command and no guard."""
+"""Non-default settings of servers, databases and roles break neither the commands nor the guard."""
 
 from collections.abc import Iterator
 
@@ -7,10 +7,10 @@ import pytest
 from haop.cluster import Cluster
 from tests import support
 from tests.conftest import Haop
-from tests.guard.conftest import await_whole
+from tests.guard.conftest import await_healthy
 from tests.guard.events import events
 
-# Of everybody, in haop.toml.
+# Server-wide settings, in haop.toml.
 SETTINGS = {
     "DateStyle": "SQL, DMY",
     "IntervalStyle": "sql_standard",
@@ -19,7 +19,7 @@ SETTINGS = {
     "default_transaction_isolation": "serializable",
     "quote_all_identifiers": "on",
 }
-# Of haop's own roles and of the database that they connect to: the application lives elsewhere.
+# Settings of haop's roles, also in the database that they connect to; the application uses another one.
 OWN = {
     "default_transaction_read_only": "on", "default_transaction_deferrable": "on", "statement_timeout": "'1ms'",
     "lock_timeout": "'1ms'", "idle_in_transaction_session_timeout": "'1ms'", "idle_session_timeout": "'50ms'",
@@ -31,7 +31,7 @@ SHADOW = """
     CREATE FUNCTION shadow.pg_is_in_recovery() RETURNS boolean LANGUAGE sql AS 'SELECT NULL::boolean';
     CREATE VIEW shadow.pg_replication_slots AS SELECT 1 AS nothing
 """
-# An audit of logins turns everybody away from a standby, which cannot write it (from 17 on).
+# A login event trigger (PostgreSQL 17 and later) that writes an audit row rejects every login on a standby.
 TRIGGER = """
     CREATE FUNCTION shadow.audit() RETURNS event_trigger LANGUAGE plpgsql
         AS 'BEGIN IF session_user = ''postgres'' THEN RAISE EXCEPTION ''nobody gets in''; END IF; END';
@@ -59,7 +59,7 @@ def hostile(runtime: str) -> Iterator[Cluster]:
             yield cluster
 
 
-def test_ordinary_settings_stop_no_command_and_no_guard(hostile: Cluster, haop: Haop) -> None:
+def test_commands_and_guard_work_with_unusual_settings(hostile: Cluster, haop: Haop) -> None:
     root = str(hostile.project.root)
 
     def run(*arguments: str, code: int = 0) -> str:
@@ -70,7 +70,7 @@ def test_ordinary_settings_stop_no_command_and_no_guard(hostile: Cluster, haop: 
     run("status")
     run("status", "--json")
     run("up", "--yes")
-    without_fsync = not hostile.project.spec.in_containers  # an error to the doctor
+    without_fsync = not hostile.project.spec.in_containers  # doctor reports that as an error
     assert "not examined" not in run("doctor", code=3 if without_fsync else 0)
     run("check", "--contents")
     run("dsn")
@@ -80,7 +80,7 @@ def test_ordinary_settings_stop_no_command_and_no_guard(hostile: Cluster, haop: 
     run("restart", "--rolling", "--yes")
     run("drill", "failover", "--yes")
     assert events(hostile, "guard failover")
-    await_whole(hostile)
+    await_healthy(hostile)
     run("guard", "pause", "--why", "by hand")
     old = support.primary_of(hostile)
     hostile.runtime.kill(old)

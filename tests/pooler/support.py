@@ -30,7 +30,7 @@ class Client:
     errors: list[str] = field(default_factory=list)
 
     def run(self, until: threading.Event) -> None:
-        """Until the event is set; a new connection after each error."""
+        """Write until the event is set; reconnect after each error."""
         link, begun = None, time.monotonic()
         while not until.wait(0.005):
             try:
@@ -49,18 +49,17 @@ class Client:
 
 
 def connect(conninfo: str) -> "psycopg.Connection[tuple[object, ...]]":
-    """A session of the application, which keeps no prepared statement."""
+    """Open an application session that uses no prepared statements."""
     return psycopg.connect(conninfo, autocommit=True, prepare_threshold=None)
 
 
-def through(cluster: Cluster, *, read: bool = False) -> str:
-    """How an application connects through the pooler."""
+def pooler_dsn(cluster: Cluster, *, read: bool = False) -> str:
     return dsn.libpq(dsn.through_pooler(cluster, read=read, network=False, show_password=True))
 
 
 @contextmanager
 def clients(conninfo: str, count: int = 10) -> Iterator[list[Client]]:
-    """So many of them at work."""
+    """Run `count` clients for the duration of the context."""
     until, found = threading.Event(), [Client(conninfo) for _ in range(count)]
     threads = [threading.Thread(target=client.run, args=(until,)) for client in found]
     for thread in threads:
@@ -74,11 +73,11 @@ def clients(conninfo: str, count: int = 10) -> Iterator[list[Client]]:
             thread.join()
 
 
-def await_writes(at_work: Sequence[Client]) -> None:
-    """Until each has written in a transaction that began after this call."""
-    before = [client.written + 1 for client in at_work]
+def await_writes(writers: Sequence[Client]) -> None:
+    """Wait until each client has committed a transaction that began after this call."""
+    before = [client.written + 1 for client in writers]
     wait_until(
-        lambda: all(client.written > count for client, count in zip(at_work, before, strict=True)),
+        lambda: all(client.written > count for client, count in zip(writers, before, strict=True)),
         deadline=60,
         waiting_for="every client to write again",
     )
@@ -105,19 +104,19 @@ def pooled(
         with support.running(Cluster.of(load(made.project.root))) as cluster:
             statement = "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC"
             support.sql(cluster, support.primary_of(cluster), statement, database="shop")
-            wait_until(lambda: answers(through(cluster)), deadline=30, waiting_for="the pooler")
+            wait_until(lambda: answers(pooler_dsn(cluster)), deadline=30, waiting_for="the pooler")
             yield cluster
 
 
 def pooler_table(runtime: str) -> str:
-    """For the end of `haop.toml`; a skip where it cannot run."""
+    """The `[pooler]` table to append to `haop.toml`; skips the test if PgBouncer is not installed."""
     if runtime == "local" and not shutil.which("pgbouncer", path="/usr/sbin:/usr/bin"):
         (pytest.fail if "pgbouncer" in REQUIRED else pytest.skip)("pgbouncer is not on this machine")
     return f"\n[pooler]\nport = {support.free_ports(1)}\n"
 
 
 def version(cluster: Cluster) -> tuple[int, int]:
-    """That of its PgBouncer."""
+    """The major and minor version of the cluster's PgBouncer."""
     major, minor = pooler.version(cluster).split(".")[:2]
     return int(major), int(minor)
 

@@ -1,4 +1,4 @@
-"""What clients may ask of the pooler, in each version of PgBouncer: databases, parameters, settings and roles."""
+"""Databases, startup parameters, settings and roles through the pooler, in each version of PgBouncer."""
 
 import json
 import socket
@@ -14,8 +14,8 @@ from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
-from tests.pooler.support import answers, await_writes, clients, connect, pooled, through, version
-from tests.pooler.test_pooler import move, reads_from_standby
+from tests.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn, version
+from tests.pooler.test_pooler import reads_from_standby, switch_over
 
 OTHER = 'Other-db.2 "b"'
 SSL_REQUEST, PROTOCOL = 80877103, 3 << 16
@@ -53,7 +53,7 @@ def administer(cluster, statement, database="postgres"):
 
 
 def address(cluster, **parameters):
-    return make_conninfo(through(cluster), **parameters)
+    return make_conninfo(pooler_dsn(cluster), **parameters)
 
 
 def value(link, statement):
@@ -69,7 +69,7 @@ def test_the_pooler_serves_every_database(shop, database):
         connect(address(shop, dbname=database, password="wrong"))
 
 
-def test_a_missing_database_is_named(shop):
+def test_missing_database_is_named_in_error(shop):
     with pytest.raises(psycopg.OperationalError, match='database "missing" does not exist'):
         connect(address(shop, dbname="missing"))
 
@@ -88,26 +88,26 @@ def test_the_pooler_applies_role_changes(shop, database):
     wait_until(lambda: not answers(second), deadline=30, waiting_for="the refusal of the dropped role")
 
 
-def test_a_switchover_holds_the_clients_of_every_database_but_no_reader(shop):
+def test_switchover_pauses_writers_of_every_database_but_not_readers(shop):
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     old = support.primary_of(shop)
-    with clients(address(shop, dbname=OTHER), 3) as at_work, connect(through(shop, read=True)) as reader:
+    with clients(address(shop, dbname=OTHER), 3) as writers, connect(pooler_dsn(shop, read=True)) as reader:
         reader.execute("BEGIN")
-        move(shop)
-        await_writes(at_work)
+        switch_over(shop)
+        await_writes(writers)
         reader.close()
     assert support.primary_of(shop) != old
-    assert not [error for client in at_work for error in client.errors]
+    assert not [error for client in writers for error in client.errors]
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the new standby")
 
 
-def test_a_transaction_in_another_database_is_named_by_a_switchover(shop):
-    with connect(address(shop, dbname=OTHER)) as sleepy:
-        sleepy.execute("BEGIN")
+def test_open_transaction_in_other_database_blocks_switchover(shop):
+    with connect(address(shop, dbname=OTHER)) as idle:
+        idle.execute("BEGIN")
         with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop"):
-            move(shop)
-        sleepy.execute("COMMIT")
-        assert value(sleepy, "SELECT 1") == 1
+            switch_over(shop)
+        idle.execute("COMMIT")
+        assert value(idle, "SELECT 1") == 1
 
 
 @pytest.mark.parametrize(
@@ -119,21 +119,21 @@ def test_a_transaction_in_another_database_is_named_by_a_switchover(shop):
         ("SET ROLE pg_database_owner", "role", "none"),
     ],
 )
-def test_a_set_reaches_no_other_client(shop, change, setting, default):
-    with connect(through(shop)) as one, connect(through(shop)) as other:
+def test_set_does_not_leak_to_other_clients(shop, change, setting, default):
+    with connect(pooler_dsn(shop)) as one, connect(pooler_dsn(shop)) as other:
         one.execute(change)
         assert {value(other, f"SHOW {setting}") for _ in range(10)} == {default}
 
 
-def test_a_dump_is_loaded_and_reaches_no_other_client(shop):
+def test_dump_settings_do_not_leak_to_other_clients(shop):
     psql = support.installation(require(15), None).bindir / "psql"
-    with connect(through(shop)) as other:
-        subprocess.run((psql, "-Xq1", "-v", "ON_ERROR_STOP=1", through(shop)), input=DUMP, check=True)
+    with connect(pooler_dsn(shop)) as other:
+        subprocess.run((psql, "-Xq1", "-v", "ON_ERROR_STOP=1", pooler_dsn(shop)), input=DUMP, check=True)
         assert {value(other, "SELECT n FROM moved") for _ in range(10)} == {7}
 
 
 def test_statement_timeout_is_accepted_at_login(shop):
-    """As a parameter of its own, as node-postgres sends it; libpq can only send it in `options`."""
+    """Sent as a separate startup parameter, as node-postgres does; libpq can send it only in `options`."""
     parameters = b"\0".join((b"user", b"shop", b"database", b"shop", b"statement_timeout", b"300000", b"", b""))
     tls = ssl.create_default_context(cafile=shop.accounts.admin.ca)
     with socket.create_connection(("127.0.0.1", shop.project.spec.sidecars["pooler"].port), timeout=30) as plain:
@@ -154,25 +154,25 @@ def test_options_are_accepted_from_1_20_on(shop):
         assert {value(link, "SHOW TimeZone") for _ in range(3)} == {"Asia/Tokyo"}
 
 
-def test_the_search_path_of_a_login_holds_or_is_refused(shop):
+def test_startup_search_path_is_kept_or_refused(shop):
     asked = address(shop, options="-c search_path=tenant")
     if version(shop) < (1, 26):
         with pytest.raises(psycopg.OperationalError, match="unsupported startup parameter"):
             connect(asked)
         return
-    with connect(asked) as tenant, connect(through(shop)) as other:
+    with connect(asked) as tenant, connect(pooler_dsn(shop)) as other:
         paths = [value(link, "SHOW search_path") for link in (tenant, tenant, other) * 10]
     assert paths == ["tenant", "tenant", DEFAULT_PATH] * 10
 
 
-def test_an_owner_who_is_a_superuser_is_no_outage(shop, haop):
+def test_superuser_owner_is_not_reported_as_outage(shop, haop):
     administer(shop, "ALTER ROLE shop SUPERUSER")
     try:
-        wait_until(lambda: not answers(through(shop)), deadline=30, waiting_for="the refusal")
+        wait_until(lambda: not answers(pooler_dsn(shop)), deadline=30, waiting_for="the refusal")
         done = haop("-C", str(shop.project.root), "status", "--json")
     finally:
         administer(shop, "ALTER ROLE shop NOSUPERUSER")
-        wait_until(lambda: answers(through(shop)), deadline=30, waiting_for="the owner to be accepted again")
+        wait_until(lambda: answers(pooler_dsn(shop)), deadline=30, waiting_for="the owner to be accepted again")
     found = [each for each in json.loads(done.out)["findings"] if each["code"].startswith("pooler")]
     assert [(each["code"], each["severity"]) for each in found] == [("pooler-superuser", "info")]
     assert done.code == 0

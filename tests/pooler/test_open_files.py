@@ -5,10 +5,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.pooler.support import connect, pooled, through
+from tests.pooler.support import connect, pooled, pooler_dsn
 
 
-def test_a_thousand_clients_get_in_under_the_usual_soft_limit():
+def test_thousand_clients_connect_under_default_open_files_limit():
     """The pooler inherits the limits of the test."""
     limits = _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 4096:
@@ -16,7 +16,7 @@ def test_a_thousand_clients_get_in_under_the_usual_soft_limit():
     with ExitStack() as until:
         until.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
         resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
-        address = through(until.enter_context(pooled("local", parameters={"max_connections": "100"})))
+        address = pooler_dsn(until.enter_context(pooled("local", parameters={"max_connections": "100"})))
         resource.setrlimit(resource.RLIMIT_NOFILE, (4096, hard))
         for _ in range(19):
             until.enter_context(connect(address)).execute("BEGIN")

@@ -1,4 +1,4 @@
-"""Clients of the pooler while the primary changes: a switchover costs none an error."""
+"""Clients of the pooler during role changes: a switchover causes no client errors."""
 
 import re
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
-from tests.pooler.support import await_writes, clients, connect, pooled, through
+from tests.pooler.support import await_writes, clients, connect, pooled, pooler_dsn
 from tests.support import Quiet
 
 pytestmark = pytest.mark.every_engine
@@ -33,69 +33,69 @@ def shop(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
-def move(cluster: Cluster, *, force: bool = False) -> None:
+def switch_over(cluster: Cluster, *, force: bool = False) -> None:
     switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
 
 
 @pytest.mark.core
-def test_a_switchover_costs_no_client_an_error(shop: Cluster) -> None:
+def test_switchover_causes_no_client_error(shop: Cluster) -> None:
     old = support.primary_of(shop)
-    with clients(through(shop)) as at_work:
-        move(shop)
-        await_writes(at_work)
+    with clients(pooler_dsn(shop)) as writers:
+        switch_over(shop)
+        await_writes(writers)
     assert support.primary_of(shop) != old
-    assert not [error for client in at_work for error in client.errors]
-    print(f"longest transaction: {max(client.longest for client in at_work):.3f} s")
+    assert not [error for client in writers for error in client.errors]
+    print(f"longest transaction: {max(client.longest for client in writers):.3f} s")
 
 
 @pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
-def test_its_drill_costs_none_either(haop: Haop, shop: Cluster, drill: str) -> None:
+def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: str) -> None:
     old = support.primary_of(shop)
-    with clients(through(shop)) as at_work:
+    with clients(pooler_dsn(shop)) as writers:
         done = haop("-C", str(shop.project.root), "drill", "run", drill, "--yes")
-        await_writes(at_work)
+        await_writes(writers)
     assert support.primary_of(shop) != old, done
-    assert not [error for client in at_work for error in client.errors]
+    assert not [error for client in writers for error in client.errors]
 
 
-def test_an_open_transaction_refuses_it_and_nobody_waits_longer(shop: Cluster) -> None:
+def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None:
     old = support.primary_of(shop)
-    with clients(through(shop), 3) as at_work, connect(through(shop)) as sleepy:
-        sleepy.execute("BEGIN")
-        sleepy.execute("SELECT length('a secret')")
+    with clients(pooler_dsn(shop), 3) as writers, connect(pooler_dsn(shop)) as idle:
+        idle.execute("BEGIN")
+        idle.execute("SELECT length('a secret')")
         with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop, .* s \(SELECT length\(\.\.\.\)"):
-            move(shop)
-        await_writes(at_work)
+            switch_over(shop)
+        await_writes(writers)
         assert support.primary_of(shop) == old
-        move(shop, force=True)
+        switch_over(shop, force=True)
         assert support.primary_of(shop) != old
         with pytest.raises(psycopg.OperationalError):
-            sleepy.execute("COMMIT")
-    assert not [error for client in at_work for error in client.errors]
+            idle.execute("COMMIT")
+    assert not [error for client in writers for error in client.errors]
 
 
-def test_force_goes_on_if_another_has_ended_the_transaction(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the pooler of another host may have."""
+def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pooler on another host may have terminated the session first."""
     old = support.primary_of(shop)
-    with connect(through(shop)) as sleepy:
-        sleepy.execute("BEGIN")
+    with connect(pooler_dsn(shop)) as idle:
+        idle.execute("BEGIN")
 
         def ended_already(*_: object, **__: object) -> tuple[str, ...]:
-            sleepy.close()
+            idle.close()
             return ()
 
         monkeypatch.setattr(feature, "blocking", ended_already)
-        move(shop, force=True)
+        switch_over(shop, force=True)
     assert support.primary_of(shop) != old
 
 
-def test_writes_come_back_from_a_standby_that_was_promoted_by_mistake(shop: Cluster) -> None:
+def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
     if shop.engine.promotes_itself:
         pytest.skip("Patroni demotes it by itself")
     primary, standby = support.primary_of(shop), support.standby_of(shop)
 
     def leads_to(node: str) -> bool:
-        with suppress(psycopg.Error), connect(through(shop)) as link:
+        with suppress(psycopg.Error), connect(pooler_dsn(shop)) as link:
             return link.execute("SHOW cluster_name").fetchall() == [(node,)]
         return False
 
@@ -106,7 +106,7 @@ def test_writes_come_back_from_a_standby_that_was_promoted_by_mistake(shop: Clus
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 
-def test_reads_have_a_standby_while_there_is_one(shop: Cluster) -> None:
+def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     shop.runtime.kill(support.standby_of(shop))
     wait_until(lambda: reads_from_standby(shop) is False, deadline=30, waiting_for="reads from the primary")
@@ -117,7 +117,7 @@ def test_reads_have_a_standby_while_there_is_one(shop: Cluster) -> None:
 def reads_from_standby(cluster: Cluster) -> bool | None:
     """Whether a standby answers reads; None if a session was just lost."""
     try:
-        with connect(through(cluster, read=True)) as link:
+        with connect(pooler_dsn(cluster, read=True)) as link:
             ((standby,),) = link.execute("SELECT pg_is_in_recovery()").fetchall()
     except psycopg.Error:
         return None
@@ -125,41 +125,43 @@ def reads_from_standby(cluster: Cluster) -> bool | None:
 
 
 def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
-    """As in each switchover, only for longer."""
+    """Every switchover has a short phase without a primary; this test prolongs it."""
     if shop.engine.promotes_itself:
         pytest.skip("Patroni leaves no standby without a primary")
-    standby, looks = support.standby_of(shop), set[tuple[object, ...]]()
+    standby, probes = support.standby_of(shop), set[tuple[object, ...]]()
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
 
-    def looked_again() -> bool:
+    def probed_three_times() -> bool:
         assert reads_from_standby(shop)
-        looks.update(support.sql(shop, standby, "SELECT pid FROM pg_stat_activity WHERE application_name = 'pooler'"))
-        return len(looks) >= 3
+        probes.update(support.sql(shop, standby, "SELECT pid FROM pg_stat_activity WHERE application_name = 'pooler'"))
+        return len(probes) >= 3
 
     shop.runtime.stop(support.primary_of(shop))
     try:
-        wait_until(looked_again, deadline=60, pause=0.2, waiting_for="the pooler to look at the standby three times")
+        wait_until(
+            probed_three_times, deadline=60, pause=0.2, waiting_for="the pooler to look at the standby three times"
+        )
     finally:
         up(shop, Quiet())
 
 
-def test_a_pause_that_nobody_ends_ends_by_itself(shop: Cluster) -> None:
-    with clients(through(shop), 3) as at_work:
+def test_pooler_pause_times_out(shop: Cluster) -> None:
+    with clients(pooler_dsn(shop), 3) as writers:
         for each in Pooled.of(shop):
             each.hold()
-        connect(through(shop)).close()  # who comes now waits, too, with the timeout of `haop dsn`
-        await_writes(at_work)
-    assert min(client.longest for client in at_work) > 1, "they have waited"
-    assert not [error for client in at_work for error in client.errors]
+        connect(pooler_dsn(shop)).close()  # a new client waits too, with the timeout of `haop dsn`
+        await_writes(writers)
+    assert min(client.longest for client in writers) > 1, "they have waited"
+    assert not [error for client in writers for error in client.errors]
 
 
-def test_the_timer_of_an_earlier_pause_ends_no_later_one(shop: Cluster) -> None:
-    """It outlives a pooler that is killed."""
+def test_stale_pause_timer_does_not_end_later_pause(shop: Cluster) -> None:
+    """The timer survives if the pooler is killed."""
     first, *_ = Pooled.of(shop)
     assert not first.runtime.run_script(first.service, "hold", "30", "600").strip()
 
     def ask() -> None:
-        with connect(through(shop)) as link:
+        with connect(pooler_dsn(shop)) as link:
             link.execute("SELECT 1")
 
     with ThreadPoolExecutor(1) as pool:
@@ -173,28 +175,28 @@ def test_the_timer_of_an_earlier_pause_ends_no_later_one(shop: Cluster) -> None:
         asking.result()
 
 
-def test_more_connections_make_a_larger_pool_and_cost_no_client_an_error(runtime: str) -> None:
-    with pooled(runtime, parameters={"max_connections": "30"}) as small, clients(through(small), 3) as at_work:
+def test_pool_grows_with_max_connections_without_client_errors(runtime: str) -> None:
+    with pooled(runtime, parameters={"max_connections": "30"}) as small, clients(pooler_dsn(small), 3) as writers:
         config = small.project.root / "haop.toml"
         config.write_text(re.sub(r"(?m)^(.?max_connections.*)30", r"\g<1>60", config.read_text()))
         up(Cluster.of(load(small.project.root)), Quiet(), lambda _plan: True)
         with ExitStack() as until:
             for _ in range(9):  # the pool had 6 sessions
-                until.enter_context(connect(through(small))).execute("BEGIN")
-            await_writes(at_work)
-    assert not [error for client in at_work for error in client.errors]
+                until.enter_context(connect(pooler_dsn(small))).execute("BEGIN")
+            await_writes(writers)
+    assert not [error for client in writers for error in client.errors]
 
 
 @pytest.mark.quick
 @pytest.mark.parametrize("seconds", ["0s", "31s", "soon"])
-def test_a_pause_has_a_limit(seconds: str) -> None:
+def test_invalid_pause_timeout_is_rejected(seconds: str) -> None:
     with pytest.raises(SpecError, match="pause_timeout"):
         Pooler.from_table(Table("pooler", {"pause_timeout": seconds}), given=True)
 
 
-def test_only_ordinary_roles_get_in(shop: Cluster) -> None:
+def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
     admin = shop.accounts.admin
     with pytest.raises(psycopg.OperationalError):
-        psycopg.connect(make_conninfo(through(shop), user=admin.user, password=admin.password))
-    with connect(through(shop)) as link, pytest.raises(psycopg.errors.InsufficientPrivilege):
+        psycopg.connect(make_conninfo(pooler_dsn(shop), user=admin.user, password=admin.password))
+    with connect(pooler_dsn(shop)) as link, pytest.raises(psycopg.errors.InsufficientPrivilege):
         link.execute("SELECT * FROM haop_pooler.credentials('shop')")

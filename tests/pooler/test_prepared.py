@@ -1,4 +1,4 @@
-"""Prepared statements through PgBouncer, which keeps them apart for each client only from version 1.21 on."""
+"""Prepared statements through PgBouncer, which tracks them per client only from version 1.21 on."""
 
 import json
 
@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from tests.conftest import require
-from tests.pooler.support import pooled, through, version
+from tests.pooler.support import pooled, pooler_dsn, version
 
 CODE = "pooler-prepared-statements"
 
@@ -24,13 +24,13 @@ def is_old(cluster):
 
 
 @pytest.mark.core
-def test_no_client_runs_the_statement_of_another(shop):
+def test_prepared_statements_do_not_leak_between_clients(shop):
     """At its defaults psycopg prepares a statement at the sixth use; each client calls its first one `_pg3_0`."""
     add, subtract = "SELECT 100 + %s", "SELECT 100 - %s"
     with (
-        psycopg.connect(through(shop)) as adder,
-        psycopg.connect(through(shop)) as subtracter,
-        psycopg.connect(through(shop)) as third,
+        psycopg.connect(pooler_dsn(shop)) as adder,
+        psycopg.connect(pooler_dsn(shop)) as subtracter,
+        psycopg.connect(pooler_dsn(shop)) as third,
     ):
         assert [adder.execute(add, [1]).fetchone() for _ in range(6)] == [(101,)] * 6
         adder.commit()
@@ -45,12 +45,12 @@ def test_no_client_runs_the_statement_of_another(shop):
 
 
 def test_a_client_that_does_not_prepare_gets_no_error(shop):
-    with psycopg.connect(through(shop), autocommit=True, prepare_threshold=None) as client:
+    with psycopg.connect(pooler_dsn(shop), autocommit=True, prepare_threshold=None) as client:
         assert [client.execute("SELECT %s + 1", [n]).fetchone()[0] for n in range(10)] == [*range(1, 11)]
 
 
 @pytest.mark.parametrize("command", ["up", "doctor"])
-def test_up_and_doctor_warn_of_an_old_version(shop, haop, command):
+def test_up_and_doctor_warn_of_old_pgbouncer(shop, haop, command):
     done = haop("-C", str(shop.project.root), command, "--json")
     document = json.loads(done.out)
     found = [finding for part in document.get("checks", [document]) for finding in part["findings"]]

@@ -1,4 +1,4 @@
-"""One assessment, not four: what status, check, doctor and the guard's status (if there is one) find, side by side."""
+"""Assert that status, check, doctor and guard status (if there is a guard) report the same findings."""
 
 import json
 from typing import Any, TypeAlias
@@ -17,22 +17,22 @@ Found: TypeAlias = set[tuple[str, str, str | None]]
 
 
 def assert_all_agree(cluster: Cluster) -> Found:
-    """Code, severity and node of all findings, which the four commands have alike.
+    """Return code, severity and node of each finding, once all commands agree.
 
-    They look one after the other: in a cluster that has just changed it may take them a while.
+    The commands run one after another, so they may disagree briefly after a change.
     """
-    told: list[dict[str, Found]] = []
+    rounds: list[dict[str, Found]] = []
     commands = COMMANDS[:-1] if cluster.engine.promotes_itself else COMMANDS
 
     def agree() -> bool:
-        told.append({" ".join(command): _findings(cluster, *command) for command in commands})
-        return len({frozenset(found) for found in told[-1].values()}) == 1
+        rounds.append({" ".join(command): _findings(cluster, *command) for command in commands})
+        return len({frozenset(found) for found in rounds[-1].values()}) == 1
 
     try:
         wait_until(agree, deadline=30, waiting_for="one assessment")
     except DeadlineExceeded:
-        raise AssertionError(told[-1]) from None
-    return told[-1]["status"]
+        raise AssertionError(rounds[-1]) from None
+    return rounds[-1]["status"]
 
 
 def _findings(cluster: Cluster, *command: str) -> Found:

@@ -11,7 +11,7 @@ SETTINGS = {"wal_keep_size": "16MB", "max_wal_size": "1GB", "checkpoint_timeout"
 
 
 def write_under_load(cluster, primary, standby):
-    """Ends in the middle of a checkpoint, three segments after the last one, which itself took three segments.
+    """Leave the primary in the middle of a checkpoint, three segments after the last one, which took three segments.
 
     Both nodes have six rows in the table busy.
     """
@@ -28,7 +28,7 @@ def write_under_load(cluster, primary, standby):
 
 
 def write_segments(cluster, node, count):
-    """One row in each."""
+    """Fill `count` WAL segments with one row each."""
     for _ in range(count):
         support.sql(cluster, node, "INSERT INTO busy VALUES ('row')")
         support.sql(cluster, node, "SELECT pg_switch_wal()")

@@ -1,4 +1,4 @@
-"""A pair that the tests of one module share, one on each runtime."""
+"""A primary and a standby that the tests of one module share, on each runtime."""
 
 from collections.abc import Iterator
 

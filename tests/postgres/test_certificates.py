@@ -1,4 +1,4 @@
-"""Certificates that strict clients accept, and those of an older haop signed anew while everything goes on."""
+"""Certificates pass strict X.509 verification; those of an older haop are reissued without downtime."""
 
 import socket
 import ssl
@@ -23,8 +23,8 @@ from tests.support import Quiet
 _SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 
 
-def as_before(name: str, path: Path, issuer: str) -> None:
-    """A certificate with the key that is there, and no extension but those of the first versions."""
+def write_legacy_certificate(name: str, path: Path, issuer: str) -> None:
+    """Reissue a certificate with its existing key and only the extensions that early releases wrote."""
     folder, key = path.parent, certificates._read_key(path.with_suffix(".key"))
     old = certificates._read(path)
     kept = (x509.BasicConstraints,) if name == issuer else (x509.SubjectAlternativeName,)
@@ -45,15 +45,15 @@ def as_before(name: str, path: Path, issuer: str) -> None:
 
 @pytest.fixture(scope="module")
 def shop(runtime: str) -> Iterator[Cluster]:
-    """With TLS, which the newest local build may lack; its certificates are of the first versions."""
+    """A cluster with TLS, which the newest local build may lack, and certificates as early releases wrote them."""
     major = require(15, runtime)
     with support.folder() as folder, pytest.MonkeyPatch.context() as patched:
         cluster = support.make_project(folder / "shop", runtime=runtime, postgres=major)
         tls = cluster.project.state / "tls"
         cluster.engine.services()
-        as_before("ca", tls / "ca.crt", "ca")
+        write_legacy_certificate("ca", tls / "ca.crt", "ca")
         for node in cluster.project.spec.nodes:
-            as_before(node.name, tls / f"{node.name}.crt", "ca")
+            write_legacy_certificate(node.name, tls / f"{node.name}.crt", "ca")
         patched.setattr(certificates, "_current", lambda *_: True)
         with support.running(cluster):
             patched.undo()
@@ -61,7 +61,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 
 def handshake(cluster: Cluster, node: str, ca: Path, *, strict: bool) -> str:
-    """What a client that reads this file makes of the server's certificate: "" where it is content."""
+    """Verify the server's certificate against `ca`; return the error, or an empty string on success."""
     context = ssl.create_default_context(cafile=str(ca))
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     if not strict:
@@ -77,8 +77,7 @@ def handshake(cluster: Cluster, node: str, ca: Path, *, strict: bool) -> str:
             return error.verify_message
 
 
-def verified(cluster: Cluster) -> None:
-    """As `openssl` itself has it, of every file."""
+def assert_openssl_verifies(cluster: Cluster) -> None:
     tls = cluster.project.state / "tls"
     for name in ("ca", *(node.name for node in cluster.project.spec.nodes)):
         argv = (
@@ -95,7 +94,7 @@ def verified(cluster: Cluster) -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_up_signs_anew_what_strict_clients_refuse_and_nobody_notices(shop: Cluster, folder: Path) -> None:
+def test_up_reissues_legacy_certificates_without_downtime(shop: Cluster, folder: Path) -> None:
     tls, nodes = shop.project.state / "tls", [node.name for node in shop.project.spec.nodes]
     (trusted := folder / "ca.crt").write_bytes((tls / "ca.crt").read_bytes())
     for node in nodes:
@@ -105,21 +104,21 @@ def test_up_signs_anew_what_strict_clients_refuse_and_nobody_notices(shop: Clust
     receiver = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
     streams = support.sql(shop, "db2", receiver)
     assert streams
-    with support.connect(shop, "db1", shop.accounts.application) as at_work:
+    with support.connect(shop, "db1", shop.accounts.application) as session:
         assert up(shop, Quiet()).health is Health.HEALTHY
-        assert at_work.execute("SELECT 1").fetchone() == (1,), "who was connected goes on"
+        assert session.execute("SELECT 1").fetchone() == (1,), "open sessions survive"
     assert support.sql(shop, "db2", receiver) == streams
     for node in nodes:
         assert handshake(shop, node, tls / "ca.crt", strict=True) == ""
-        assert handshake(shop, node, trusted, strict=False) == "", "who has the authority's older certificate goes on"
-    verified(shop)
+        assert handshake(shop, node, trusted, strict=False) == "", "the old CA certificate still works"
+    assert_openssl_verifies(shop)
     assert {path.name: path.read_bytes() for path in tls.glob("*.key")} == keys
     before = {path.name: path.read_bytes() for path in tls.glob("*")}
     assert up(shop, Quiet()).health is Health.HEALTHY
     assert {path.name: path.read_bytes() for path in tls.glob("*")} == before, "once is enough"
 
 
-def test_without_the_authoritys_key_what_is_there_goes_on(shop: Cluster, folder: Path) -> None:
+def test_existing_certificates_work_without_ca_key(shop: Cluster, folder: Path) -> None:
     tls = shop.project.state / "tls"
     (tls / "ca.key").rename(folder / "ca.key")
     try:

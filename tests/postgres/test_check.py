@@ -1,4 +1,4 @@
-"""`haop check` finds what differs, names what it could not compare, and finds nothing on a busy cluster."""
+"""`haop check` finds differences, lists the tables that it could not compare, and has no false alarms under load."""
 
 import itertools
 import json
@@ -57,7 +57,7 @@ CREATE MATERIALIZED VIEW unseen AS SELECT 1 AS one WITH NO DATA;
 CREATE UNLOGGED TABLE quick (a int);
 INSERT INTO quick VALUES (1);
 """
-# All that a name may be; the second is as long as one can be.
+# Unusual identifiers; the second has the maximum length.
 ODD_NAMES = (r"""o'%s {} $1 \' "; --""", "Größe\n\t" + "ü" * 27, "a.b", "select", "UPPER")
 XML = "UPDATE kinds SET x = '<a>ü</a>'"
 
@@ -67,8 +67,8 @@ def shop(shared: Cluster) -> Cluster:
     return shared
 
 
-def checked(haop: Haop, cluster: Cluster, *options: str) -> tuple[int, Any]:
-    """The exit code and the document."""
+def run_check(haop: Haop, cluster: Cluster, *options: str) -> tuple[int, Any]:
+    """Return the exit code and the JSON document."""
     done = haop("-C", str(cluster.project.root), "check", "--json", *options)
     return done.code, json.loads(done.out)
 
@@ -79,7 +79,7 @@ def rows(document: Any, outcome: Outcome) -> list[tuple[str, str, str]]:
 
 @contextmanager
 def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
-    """Tables of every kind in the application's database, and how many rows each holds itself."""
+    """Create tables of every kind in the application's database; yield the row count of each, without its children."""
     primary = support.primary_of(cluster)
     support.sql(cluster, primary, ODD_TABLES, database="shop")
     if cluster.runtime.tls:  # the build that has no TLS has no XML either
@@ -105,7 +105,7 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
 @pytest.mark.every_engine
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
     with odd_tables(shop) as expected:
-        code, document = checked(haop, shop, "--contents")
+        code, document = run_check(haop, shop, "--contents")
     assert code == 0, document
     assert document["schema"] == "haop.check/1"
     assert document["outcome"] == "ok"
@@ -131,23 +131,23 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
 
 @pytest.mark.core
 @pytest.mark.every_engine
-def test_a_changed_byte_and_a_torn_page_on_a_standby_are_found(shop: Cluster, haop: Haop) -> None:
+def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     for name in ("changed", "torn", "whole"):
         make = f"CREATE TABLE {name} AS SELECT g, 'needle-' || g AS v FROM generate_series(1, 100) AS g"
         support.sql(shop, primary, make, database="shop")
-        # Hint bits that reading sets go into the WAL as whole pages, which replay would write again.
+        # A read would set hint bits, which writes full-page images that replay would apply over the damage.
         support.sql(shop, primary, f"VACUUM (FREEZE) {name}", database="shop")
     files = [
         str(support.sql(shop, primary, f"SELECT pg_relation_filepath('{name}')", database="shop")[0][0])
         for name in ("changed", "torn")
     ]
     support.sql(shop, primary, "CHECKPOINT")
-    assert checked(haop, shop, "--contents")[0] == 0  # and so the checkpoint is replayed
-    support.sql(shop, standby, "CHECKPOINT")  # and replay begins after it
+    assert run_check(haop, shop, "--contents")[0] == 0  # this also waits until the checkpoint is replayed
+    support.sql(shop, standby, "CHECKPOINT")  # a restartpoint, so that recovery starts after it
     shop.runtime.stop(standby)
 
-    code, document = checked(haop, shop)
+    code, document = run_check(haop, shop)
     assert code == 5
     assert {row[:2] for row in rows(document, Outcome.NOT_COMPARED)} == {
         (name, standby) for name in ("replay", "read-only", "tls", "pg_hba", "rows")
@@ -159,13 +159,13 @@ def test_a_changed_byte_and_a_torn_page_on_a_standby_are_found(shop: Cluster, ha
     rewrite = "pg_checksums --disable; pg_checksums --enable"
     support.by_hand(shop, standby, f"({changed}) 2>&1; ({rewrite}); ({torn}) 2>&1")
     up(shop, Quiet())
-    code, document = checked(haop, shop)
+    code, document = run_check(haop, shop)
     assert code == 3
-    ((kind, node, evidence),) = rows(document, Outcome.DIFFERENT)  # as many rows as before; one page is not to be read
+    ((kind, node, evidence),) = rows(document, Outcome.DIFFERENT)  # the row counts match; one page is unreadable
     assert (kind, node) == ("rows", standby)
     assert "shop: public.torn: cannot be read: invalid page in block 0" in evidence
 
-    code, document = checked(haop, shop, "--contents")
+    code, document = run_check(haop, shop, "--contents")
     assert code == 3
     (first, second) = rows(document, Outcome.DIFFERENT)
     assert first[:2] == second[:2] == ("contents", standby)
@@ -173,7 +173,7 @@ def test_a_changed_byte_and_a_torn_page_on_a_standby_are_found(shop: Cluster, ha
     assert "shop: public.torn: cannot be read:" in second[2]
     assert any("1 table, 100 rows as on" in row[2] for row in rows(document, Outcome.OK))
     support.sql(shop, primary, "DROP TABLE changed, torn, whole", database="shop")
-    assert checked(haop, shop, "--contents")[0] == 0
+    assert run_check(haop, shop, "--contents")[0] == 0
 
 
 PRIVILEGES = {
@@ -205,7 +205,7 @@ PRIVILEGES = {
 
 @only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize("contents", [False, True], ids=["rows", "contents"])
-def test_many_small_tables_are_read_together_and_each_is_judged_by_itself(shop: Cluster, contents: bool) -> None:
+def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster, contents: bool) -> None:
     primary = support.primary_of(shop)
     make = "; ".join(f"CREATE TABLE many.t{number:03} AS SELECT {number} AS a" for number in range(300))
     statement = f"CREATE SCHEMA many; {make}; CREATE MATERIALIZED VIEW many.t150_view AS SELECT 1 AS a"
@@ -238,7 +238,7 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
 
 
 @only_local  # the same statements, whatever runs the server
-def test_a_table_may_have_any_name(shop: Cluster, haop: Haop) -> None:
+def test_unusual_table_names_are_compared(shop: Cluster, haop: Haop) -> None:
     primary = support.primary_of(shop)
     quoted = ['"{}"'.format(name.replace('"', '""')) for name in ODD_NAMES]
     first, second, *_ = quoted
@@ -247,7 +247,7 @@ def test_a_table_may_have_any_name(shop: Cluster, haop: Haop) -> None:
         for name in quoted
     )
     support.sql(shop, primary, f"CREATE SCHEMA {first}; CREATE SCHEMA {second}; {'; '.join(make)}", database="shop")
-    code, document = checked(haop, shop, "--contents")
+    code, document = run_check(haop, shop, "--contents")
     assert code == 0, document
     found = {(table["schema"], table["table"]): table["nodes"][primary]["rows"] for table in document["tables"]}
     assert found == {(schema, name): 1 for schema in ODD_NAMES[:2] for name in ODD_NAMES}
@@ -255,42 +255,42 @@ def test_a_table_may_have_any_name(shop: Cluster, haop: Haop) -> None:
 
 
 @only_local  # the same statements, whatever runs the server
-def test_each_privilege_too_many_of_the_replication_role_is_named(shop: Cluster, haop: Haop) -> None:
+def test_excess_privileges_of_replication_role_are_reported(shop: Cluster, haop: Haop) -> None:
     primary, role = support.primary_of(shop), shop.secrets.replication_user
     support.sql(shop, primary, "CREATE TABLE mine (a int); CREATE TABLE owned (a int)", database="shop")
     for grant in PRIVILEGES:
         support.sql(shop, primary, grant.replace("replicator", role), database="shop")
-    code, document = checked(haop, shop)
+    code, document = run_check(haop, shop)
     assert code == 3
     ((kind, node, evidence),) = rows(document, Outcome.DIFFERENT)
     assert (kind, node) == ("replication-role", primary)
     found = evidence.removeprefix(f"{role}: ").split("; ")
-    assert sorted(found) == sorted(part for told, _ in PRIVILEGES.values() for part in told.split("; "))
+    assert sorted(found) == sorted(part for privileges, _ in PRIVILEGES.values() for part in privileges.split("; "))
     for _, revoke in PRIVILEGES.values():
         support.sql(shop, primary, revoke.replace("replicator", role), database="shop")
     support.sql(shop, primary, "DROP TABLE mine, owned", database="shop")
-    code, document = checked(haop, shop)
+    code, document = run_check(haop, shop)
     assert code == 0, rows(document, Outcome.DIFFERENT)
 
 
-def test_a_line_that_trusts_is_a_difference(shop: Cluster, haop: Haop) -> None:
+def test_trust_in_pg_hba_is_reported(shop: Cluster, haop: Haop) -> None:
     rules = shop.project.stack / "pg_hba.conf"
     before = rules.read_text()
     try:
         with rules.open("a") as file:
             file.write("host all all 203.0.113.0/24 trust\n")
-        code, document = checked(haop, shop)
+        code, document = run_check(haop, shop)
         assert code == 3
         found = rows(document, Outcome.DIFFERENT)
         assert [row[:2] for row in found] == [("pg_hba", "db1"), ("pg_hba", "db2")]
         assert all("host all all 203.0.113.0 255.255.255.0 trust" in row[2] for row in found)
     finally:
-        with rules.open("w") as file:  # the same file: containers have it mounted
+        with rules.open("w") as file:  # write in place: containers have the file mounted
             file.write(before)
-    assert checked(haop, shop)[0] == 0
+    assert run_check(haop, shop)[0] == 0
 
 
-def test_a_stream_without_tls_is_a_difference_where_the_build_has_it(shop: Cluster) -> None:
+def test_replication_without_tls_is_reported(shop: Cluster) -> None:
     if not shop.runtime.tls:
         pytest.skip("this machine's newest PostgreSQL has no TLS")
     standby = support.standby_of(shop)
@@ -308,8 +308,8 @@ def test_a_stream_without_tls_is_a_difference_where_the_build_has_it(shop: Clust
         wait_until(seen, deadline=30, waiting_for=f"the stream to be {wanted}", pause=0.1)
 
 
-@only_local  # locks and replay are the servers', whatever runs them
-def test_what_is_locked_or_not_replayed_is_named(shop: Cluster, haop: Haop) -> None:
+@only_local  # locks and replay do not depend on the runtime
+def test_locked_table_and_paused_replay_are_reported(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE busy (a int); CREATE TABLE idle (a int)", database="shop")
     with support.connect(shop, primary, replace(shop.accounts.admin, database="shop")) as held:
@@ -323,9 +323,9 @@ def test_what_is_locked_or_not_replayed_is_named(shop: Cluster, haop: Haop) -> N
     try:
         found = check(shop, Quiet(), contents=False, patience=0.5)
         assert found.outcome is Outcome.DIFFERENT
-        told = {row.check: row.evidence for row in found.checks if row.outcome not in {Outcome.OK, Outcome.SKIPPED}}
-        assert re.search(r"it did not replay the token at \S+ within 0.5 s", told["replay"])
-        assert "shop: public.busy, public.idle: it did not replay" in told["rows"]
+        evidence = {row.check: row.evidence for row in found.checks if row.outcome not in {Outcome.OK, Outcome.SKIPPED}}
+        assert re.search(r"it did not replay the token at \S+ within 0.5 s", evidence["replay"])
+        assert "shop: public.busy, public.idle: it did not replay" in evidence["rows"]
         support.sql(shop, primary, "INSERT INTO busy VALUES (1)", database="shop")  # nothing is locked any more
     finally:
         support.sql(shop, standby, "SELECT pg_wal_replay_resume()")
@@ -333,7 +333,7 @@ def test_what_is_locked_or_not_replayed_is_named(shop: Cluster, haop: Haop) -> N
 
 
 @pytest.mark.soak
-@only_local  # pgbench lies beside the other programs; what it does to tables is the same on both
+@only_local  # pgbench is installed with the local binaries; the runtime makes no difference
 def test_nothing_differs_on_a_busy_cluster(folder: Path, haop: Haop, runtime: str) -> None:
     major = require(15)
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
@@ -341,7 +341,7 @@ def test_nothing_differs_on_a_busy_cluster(folder: Path, haop: Haop, runtime: st
         with odd_tables(cluster), pgbench(cluster, major), rewriting(cluster, primary):
             for _ in range(20 if os.environ.get("HAOP_SOAK") else 3):
                 before = transactions(cluster, primary)
-                code, document = checked(haop, cluster, "--contents")
+                code, document = run_check(haop, cluster, "--contents")
                 assert code == 0, [row for row in document["checks"] if row["outcome"] != "ok"]
                 tables = {table["table"]: table for table in document["tables"]}
                 assert tables["pgbench_accounts"]["nodes"]["db2"]["rows"] == 100_000
@@ -349,7 +349,7 @@ def test_nothing_differs_on_a_busy_cluster(folder: Path, haop: Haop, runtime: st
                 assert transactions(cluster, primary) > before + 20  # it was busy
 
 
-def test_without_a_primary_nothing_is_proved(folder: Path, haop: Haop) -> None:
+def test_check_fails_without_primary(folder: Path, haop: Haop) -> None:
     support.make_project(folder / "shop")
     done = haop("-C", "shop", "check", "--json")
     assert (done.code, json.loads(done.out)["primary"], json.loads(done.out)["checks"]) == (4, None, [])
@@ -382,7 +382,7 @@ def pgbench(cluster: Cluster, major: int) -> Iterator[None]:
 
 @contextmanager
 def rewriting(cluster: Cluster, node: str) -> Iterator[None]:
-    """A table that is emptied and filled, and a materialized view that is refreshed in both ways, again and again."""
+    """Keep truncating and filling a table, and refreshing a materialized view with and without CONCURRENTLY."""
     make = """
         CREATE TABLE churn (a int);
         CREATE MATERIALIZED VIEW view AS SELECT a FROM churn;

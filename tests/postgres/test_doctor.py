@@ -1,6 +1,6 @@
-"""The doctor beside real servers: what is broken for real is found, what `--fix` may mend is mended, the rest is left.
+"""`haop doctor` on real servers: it finds real problems, and `--fix` repairs only those that are safe to repair.
 
-Each of the tests of a pair breaks many things at once: an examination costs less than a cluster.
+Each test on the shared pair breaks many things at once, because an examination is cheaper than a cluster.
 """
 
 import json
@@ -29,13 +29,13 @@ from tests.compose import stacks
 from tests.conftest import Haop, only_local
 from tests.support import Quiet
 
-# How large this machine's disk and memory are, and how busy the disk is, is not the cluster's fault.
-MACHINES = {"disk-short", "memory-short", "etcd-slow"}
+# Findings that depend on the disk and memory of the test machine, not on the cluster.
+MACHINE_FINDINGS = {"disk-short", "memory-short", "etcd-slow"}
 
 
 @pytest.fixture(scope="module")
 def pair(runtime: str) -> Iterator[Cluster]:
-    """A pair with settings as a user's: the other tests' do without fsync."""
+    """A pair with production settings; other tests turn fsync off."""
     settings = {"fsync": "on"} if runtime == "local" else None
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, parameters=settings)
@@ -48,19 +48,21 @@ def shop(pair: Cluster) -> Iterator[Cluster]:
     """Healthy before a test, and after it."""
     yield pair
     assert up(pair, Quiet()).health is Health.HEALTHY
-    wait_until(lambda: not troubles(examine(pair.project)), deadline=30, pause=0.3, waiting_for="everything to be well")
+    wait_until(
+        lambda: not problem_codes(examine(pair.project)), deadline=30, pause=0.3, waiting_for="everything to be well"
+    )
 
 
-def troubles(examination: Examination) -> set[str]:
+def problem_codes(examination: Examination) -> set[str]:
     """Codes of errors and warnings."""
-    return {f.code for f in examination.findings if f.severity is not Severity.INFO} - MACHINES
+    return {f.code for f in examination.findings if f.severity is not Severity.INFO} - MACHINE_FINDINGS
 
 
 def codes(cluster: Cluster) -> set[str]:
     return {finding.code for finding in examine(cluster.project).findings}
 
 
-def found(document: dict[str, Any], *severities: str) -> set[str]:
+def codes_in(document: dict[str, Any], *severities: str) -> set[str]:
     """Codes of a document of `haop doctor --json`."""
     findings = (finding for check in document["checks"] for finding in check["findings"])
     return {finding["code"] for finding in findings if finding["severity"] in severities}
@@ -87,7 +89,7 @@ def reset_all(cluster: Cluster, name: str, *settings: str) -> None:
 
 
 def restart(cluster: Cluster, name: str) -> None:
-    """And wait until it answers: a node that starts while its peer stops may find nobody to follow."""
+    """Restart a node and wait until it answers: a node that starts while its peer stops may find no primary."""
     cluster.runtime.stop(name)
     cluster.runtime.start(cluster.engine.services()[name])
     wait_until(
@@ -98,8 +100,8 @@ def restart(cluster: Cluster, name: str) -> None:
     )
 
 
-def caught_up(cluster: Cluster, standby: str) -> None:
-    """Wait until it streams, and has replayed everything."""
+def await_caught_up(cluster: Cluster, standby: str) -> None:
+    """Wait until the standby is streaming and has no replay lag."""
 
     def has() -> bool:
         status = cluster.engine.observe()
@@ -109,30 +111,38 @@ def caught_up(cluster: Cluster, standby: str) -> None:
     wait_until(has, deadline=60, pause=0.1, waiting_for=f"{standby} to catch up")
 
 
-def silent(event: str, node: str) -> None:
-    """A rejoin's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
 @pytest.mark.core
 @pytest.mark.every_engine
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
     done = doctor(haop, shop, "--json")
-    told = json.loads(done.out)
-    assert (told["schema"], told["health"]) == ("haop.doctor/1", "healthy")
-    assert found(told, "error", "warning") <= MACHINES
-    assert told["not_examined"] == 0, [check for check in told["checks"] if check["not_examined"]]
-    # Who takes haop's defaults runs the official image of a major version, and the wheel's build has no TLS; the engine
-    # may be older than 28, or run without systemd. Over several hosts, async loses writes of a primary that is cut off.
-    assert found(told, "info") <= {"image-floating", "tls-off", "engine-lets-in", "cpu-share-common", "no-watchdog"}
+    report = json.loads(done.out)
+    assert (report["schema"], report["health"]) == ("haop.doctor/1", "healthy")
+    assert codes_in(report, "error", "warning") <= MACHINE_FINDINGS
+    assert report["not_examined"] == 0, [check for check in report["checks"] if check["not_examined"]]
+    # The defaults use a floating image tag, and the wheel's build has no TLS. Docker may be older than 28, or run
+    # without systemd. Over several hosts, async replication loses the writes of a partitioned primary.
+    assert codes_in(report, "info") <= {
+        "image-floating",
+        "tls-off",
+        "engine-lets-in",
+        "cpu-share-common",
+        "no-watchdog",
+    }
     shown = doctor(haop, shop)
     assert re.search(
-        rf"^{told['errors']} errors?, {told['warnings']} warnings?; {told['passed']} checks", shown.out, re.MULTILINE
+        rf"^{report['errors']} errors?, {report['warnings']} warnings?; {report['passed']} checks",
+        shown.out,
+        re.MULTILINE,
     )
     for secret in (shop.secrets.postgres_password, shop.secrets.monitor_password):
         assert secret not in shown.out + done.out
 
 
-def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe(shop: Cluster, haop: Haop) -> None:
+def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: Haop) -> None:
     primary, standby, root = support.primary_of(shop), support.standby_of(shop), shop.project.root
     on_primary = {
         "fsync": "off",
@@ -191,17 +201,17 @@ def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe
     done = doctor(haop, shop, "--fix")
     assert done.code == 3
     assert "drop slot stranger" in done.err
-    assert "--yes" in done.err, "nobody was there to ask"
+    assert "--yes" in done.err, "no terminal to confirm on"
     assert "slot-unknown" in done.out, "what is left is shown"
     assert "stack-edited" in done.out
     done = doctor(haop, shop, "--fix", "--yes", "--json")
-    told = json.loads(done.out)
-    assert [(fix["code"], fix["outcome"]) for fix in told["fixes"]] == [("slot-unknown", "done")]
-    assert not found(told, "error", "warning") & {"env-readable", "secrets-readable", "slot-unknown"}
+    report = json.loads(done.out)
+    assert [(fix["code"], fix["outcome"]) for fix in report["fixes"]] == [("slot-unknown", "done")]
+    assert not codes_in(report, "error", "warning") & {"env-readable", "secrets-readable", "slot-unknown"}
     assert (root / ".env").stat().st_mode & 0o777 == 0o600
     assert any(event.action == "doctor --fix" and "stranger" in (event.detail or "") for event in shop.project.events())
 
-    hba.unlink()  # what somebody edited is theirs to remove; then it is stale, and written anew
+    hba.unlink()  # doctor never removes an edited file; a missing one is rendered again
     assert "haop render: done" in doctor(haop, shop, "--fix").err
     reset_all(shop, primary, *on_primary)
     reset_all(shop, standby, *on_standby)
@@ -216,27 +226,27 @@ def test_what_is_wrong_in_running_servers_is_found_and_mended_where_that_is_safe
     support.by_hand(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')
 
 
-@only_local  # it is PostgreSQL's own doing, and takes six restarts
-def test_a_primary_that_was_given_more_room_than_its_standby_stops_replay_and_that_is_told(shop: Cluster) -> None:
+@only_local  # PostgreSQL's own behaviour, and it takes six restarts
+def test_lower_max_connections_on_standby_pauses_replay_and_is_reported(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     set_all(shop, primary, max_connections="150")
     assert message(shop, "restart-needed") == f"{primary} needs a restart for: max_connections 100 → 150"
     restart(shop, primary)
     wait_until(lambda: "replay-paused" in codes(shop), deadline=30, pause=0.2, waiting_for="replay to stop")
     assert message(shop, "settings-lower").startswith(f"max_connections is 100 on {standby}, 150 on the primary")
-    # Lowered on the primary only, the standby would meet the larger value in the WAL, and not start: raise it first.
+    # Raise it on the standby first: the standby would not start once it reads the higher value in the WAL.
     set_all(shop, standby, max_connections="150")
     restart(shop, standby)
-    caught_up(shop, standby)
+    await_caught_up(shop, standby)
     reset_all(shop, primary, "max_connections")
     restart(shop, primary)
     support.sql(shop, primary, "CHECKPOINT")
-    caught_up(shop, standby)
+    await_caught_up(shop, standby)
     reset_all(shop, standby, "max_connections")
     restart(shop, standby)
 
 
-def test_nodes_that_are_away_are_named_and_nothing_of_them_passes(shop: Cluster, haop: Haop) -> None:
+def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
     support.sql(shop, primary, f"SELECT pg_drop_replication_slot('{shop.project.spec.node(standby).slot}')")
@@ -248,7 +258,7 @@ def test_nodes_that_are_away_are_named_and_nothing_of_them_passes(shop: Cluster,
     assert f"create slots on {primary}: {standby}: done" in doctor(haop, shop, "--fix").err
     assert "slot-missing" not in codes(shop)
     restart(shop, standby)
-    caught_up(shop, standby)
+    await_caught_up(shop, standby)
 
     shop.runtime.stop(primary)
     assert doctor(haop, shop).code == 4
@@ -264,7 +274,7 @@ def test_nodes_that_are_away_are_named_and_nothing_of_them_passes(shop: Cluster,
         assert f"restart policy of {primary}: no: done" in doctor(haop, shop, "--fix").err
         assert stacks.restart_policy(shop, primary) == "no"
     assert "fenced" in codes(shop)
-    rejoin.execute(shop, primary, silent)
+    rejoin.execute(shop, primary, ignore_event)
 
 
 def git(root: Path, *arguments: str) -> None:
@@ -273,7 +283,7 @@ def git(root: Path, *arguments: str) -> None:
 
 
 @pytest.mark.quick
-def test_secrets_that_git_would_take_along_are_found_and_ignored_by_fix(folder: Path, haop: Haop) -> None:
+def test_secrets_missing_from_gitignore_are_found_and_fixed(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     root = cluster.project.root
     git(root, "init")
@@ -287,7 +297,7 @@ def test_secrets_that_git_would_take_along_are_found_and_ignored_by_fix(folder: 
     assert message(cluster, "env-tracked") == ".env is tracked by git"
 
 
-def test_each_secret_below_haop_that_others_reach_is_named_and_closed(folder: Path, haop: Haop) -> None:
+def test_readable_secrets_are_found_and_fixed(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     state = cluster.project.state
     folders = [state / name for name in ("secrets/db1", "local/db1/secrets", "salvage/db1-1")]
@@ -308,17 +318,17 @@ def test_each_secret_below_haop_that_others_reach_is_named_and_closed(folder: Pa
 
 
 @pytest.mark.quick
-def test_a_project_that_is_broken_is_examined_all_the_same(folder: Path, haop: Haop) -> None:
+def test_doctor_examines_broken_project(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     root, config = cluster.project.root, (cluster.project.root / "haop.toml").read_text()
     with socket.socket() as taken:
-        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # after another cluster's connections there
+        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # an earlier cluster may have left TIME_WAIT
         taken.bind(("127.0.0.1", cluster.project.spec.nodes[0].port))
         taken.listen()
         assert "is in use by" in message(cluster, "up-refused")
     (root / "haop.toml").write_text(f"{config}\n# {cluster.secrets.rewind_password}\n")
     assert message(cluster, "password-committed") == "haop.toml holds a password of .env"
-    (root / "haop.toml").write_text(re_postgres(config))
+    (root / "haop.toml").write_text(with_missing_major(config))
     other = Cluster.of(load(root))
     assert "is not installed on this machine" in message(other, "program-missing")
     (root / "haop.toml").write_text(config.replace("fsync", "work_mem = '5MB'\nfsync"))
@@ -334,14 +344,14 @@ def test_a_project_that_is_broken_is_examined_all_the_same(folder: Path, haop: H
     assert doctor(haop, cluster).code == 2
 
 
-def re_postgres(config: str) -> str:
-    """That haop.toml, for a version that is not here."""
+def with_missing_major(config: str) -> str:
+    """Change the text of haop.toml to a PostgreSQL version that is not installed."""
     missing = next(major for major in (16, 17, 15, 18) if major not in support.available())
     return "\n".join(f"postgres = {missing}" if line.startswith("postgres =") else line for line in config.splitlines())
 
 
 @pytest.mark.quick
-def test_no_engine_is_a_finding_and_no_abort(folder: Path, haop: Haop, no_engine: None) -> None:
+def test_unreachable_docker_is_a_finding(folder: Path, haop: Haop, no_engine: None) -> None:
     done = haop("init", "shop", "--runtime", "compose", "--postgres", "18", "--first-port", str(support.free_ports(3)))
     assert done.code == 0, done.err
     cluster = Cluster.of(load(folder / "shop"))

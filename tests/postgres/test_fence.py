@@ -1,4 +1,4 @@
-"""A fence is enforced: fenced data refuse to start, what serves them all the same is ended, and nobody follows it."""
+"""Fencing: PostgreSQL refuses to start on fenced data, and a server that runs there anyway is killed."""
 
 import re
 from collections.abc import Iterator
@@ -22,11 +22,11 @@ from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
 _NOTE, _CONF = PurePosixPath("FENCED.txt"), PurePosixPath("postgresql.auto.conf")
-# What a tired operator types. Server and log end up where nothing of haop looks.
+# A manual start by an operator. The server has no socket, and its log is in a file that haop does not read.
 _START = 'pg_ctl -D "$PGDATA" start -w -t 20 -o "-c listen_addresses= -c unix_socket_directories=" -l "$PGDATA.log"'
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
@@ -36,18 +36,18 @@ def served_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
         try:
             wait_until(lambda: cluster.runtime.state(node).intruder, deadline=60, waiting_for=f"{node} by hand")
         except HaopError as error:
-            told = support.by_hand(cluster, node, 'cat "$PGDATA.log" || true')
-            raise AssertionError(told) from error
+            log = support.by_hand(cluster, node, 'cat "$PGDATA.log" || true')
+            raise AssertionError(log) from error
         yield
 
 
 @pytest.fixture
 def fenced(shop: Cluster) -> Iterator[tuple[Cluster, str, str]]:
-    """A cluster that has failed over, the fenced node, and who is primary since; healthy again afterwards."""
+    """The cluster after a failover, the fenced node and the new primary; healthy again afterwards."""
     old = support.primary_of(shop)
     support.sql(shop, old, "ALTER SYSTEM SET work_mem = '5MB'")
     shop.runtime.kill(old)
-    new = failover.execute(shop, None, quiet).node
+    new = failover.execute(shop, None, ignore_event).node
     yield shop, old, new
     assert up(shop, Quiet()).health is Health.HEALTHY
     for node in (old, new):
@@ -63,25 +63,25 @@ def shop(shared: Cluster) -> Cluster:
 
 
 @pytest.mark.core("local", "compose")
-def test_postgresql_itself_refuses_fenced_data_and_names_the_way_out(fenced: tuple[Cluster, str, str]) -> None:
+def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, _ = fenced
     support.by_hand(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
-    told = support.by_hand(cluster, old, f'{_START} >/dev/null 2>&1 && exit 9; cat "$PGDATA.log"; rm "$PGDATA.log"')
-    assert "FENCED by haop: another node may be primary; see FENCED.txt, or" in told
-    assert f"haop rejoin {old}" in told
-    alone = support.by_hand(cluster, old, 'echo | postgres --single -D "$PGDATA" postgres 2>&1 || echo no')
-    assert f"haop rejoin {old}" in alone
-    assert alone.endswith("no\n")
+    log = support.by_hand(cluster, old, f'{_START} >/dev/null 2>&1 && exit 9; cat "$PGDATA.log"; rm "$PGDATA.log"')
+    assert "FENCED by haop: another node may be primary; see FENCED.txt, or" in log
+    assert f"haop rejoin {old}" in log
+    single_user = support.by_hand(cluster, old, 'echo | postgres --single -D "$PGDATA" postgres 2>&1 || echo no')
+    assert f"haop rejoin {old}" in single_user
+    assert single_user.endswith("no\n")
     note = (support.streaming(cluster).data.read(old, _NOTE) or b"").decode()
     assert f"haop rejoin {old} " in note
     assert ".fence" in note
     assert "work_mem = '5MB'" in (support.streaming(cluster).data.read(old, _CONF) or b"").decode(), "settings survive"
     assert not support.streaming(cluster).data.enforce(old), "nothing serves it, and what is sealed is sealed once"
     assert (support.streaming(cluster).data.read(old, _CONF) or b"").count(b"FENCED by haop") == 1
-    rejoin.execute(cluster, old, quiet)
+    rejoin.execute(cluster, old, ignore_event)
 
 
-def test_what_serves_fenced_data_is_reported_by_all_and_ended_by_rejoin(fenced: tuple[Cluster, str, str]) -> None:
+def test_server_on_fenced_data_is_reported_and_killed_by_rejoin(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, new = fenced
     with served_by_hand(cluster, old):
         found = status.observe(cluster)
@@ -96,13 +96,13 @@ def test_what_serves_fenced_data_is_reported_by_all_and_ended_by_rejoin(fenced: 
         ):
             check(cluster, Quiet(), contents=False)
         assert ("fence-broken", "error", old) in assert_all_agree(cluster)
-        assert status.observe(cluster).status.fence_broken, "nobody who only looks has ended it"
-        rejoin.execute(cluster, old, quiet)
+        assert status.observe(cluster).status.fence_broken, "read-only commands do not kill the server"
+        rejoin.execute(cluster, old, ignore_event)
         assert not status.observe(cluster).status.fence_broken
         assert cluster.engine.observe().streams(old)
 
 
-def test_who_is_primary_again_has_no_seal_and_the_settings_that_it_had(shop: Cluster) -> None:
+def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.sql(shop, old, "ALTER SYSTEM SET work_mem = '6MB'")
     support.streaming(shop).data.fence(old)
@@ -114,8 +114,8 @@ def test_who_is_primary_again_has_no_seal_and_the_settings_that_it_had(shop: Clu
 
 
 @pytest.mark.core("local", "compose")
-def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_that(shop: Cluster) -> None:
-    """It was fenced, nobody was promoted yet, and somebody starts it."""
+def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
+    """The primary is started by hand after it was fenced and before any standby is promoted."""
     old = support.primary_of(shop)
     support.streaming(shop).data.fence(old)
     other = next(node.name for node in shop.project.spec.nodes if node.name != old)
@@ -124,7 +124,7 @@ def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_t
             promotions.require(support.streaming(shop).data, shop.project.spec, other)
         assert not status.observe(shop).status.fence_broken
     with served_by_hand(shop, old):
-        assert failover.execute(shop, None, quiet).node == other
+        assert failover.execute(shop, None, ignore_event).node == other
         assert not status.observe(shop).status.fence_broken
     with served_by_hand(shop, old):
         up(shop, Quiet())
@@ -132,16 +132,16 @@ def test_a_failover_promotes_nobody_while_a_fenced_node_runs_and_it_and_up_end_t
     assert up(shop, Quiet()).health is Health.HEALTHY
 
 
-def serving(cluster: Cluster, node: str) -> object:
-    """What serves its data, whatever its marker says."""
+def server_on_data(cluster: Cluster, node: str) -> object:
+    """The server that runs on the node's data directory, regardless of the fence marker."""
     if cluster.project.spec.runtime == "local":
         return processes.server_in(support.local(cluster)._folders.data(node))
     return support.containers(cluster).stack.containers.servers(node)
 
 
 @pytest.mark.parametrize("word", ["rewinding", "stranded", "damaged"])
-def test_what_serves_data_that_only_a_clone_can_replace_is_ended(shop: Cluster, word: str) -> None:
-    """An interrupted pg_rewind has taken the primary's settings over, which have no seal: PostgreSQL would start."""
+def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -> None:
+    """An interrupted pg_rewind has copied the primary's unfenced postgresql.auto.conf, so PostgreSQL would start."""
     old = support.primary_of(shop)
     support.streaming(shop).data.fence(old)
     support.by_hand(shop, old, f'echo {word} >"$PGDATA.fence"; echo "{word}: why" >"$PGDATA.fence.why"')
@@ -149,7 +149,7 @@ def test_what_serves_data_that_only_a_clone_can_replace_is_ended(shop: Cluster, 
         found = status.observe(shop)
         assert ("fence-broken", old) in {(each.code, each.node) for each in found.findings}
         support.streaming(shop).data.enforce(old)
-        assert not serving(shop, old)
+        assert not server_on_data(shop, old)
     assert b"FENCED by haop" in (support.streaming(shop).data.read(old, _CONF) or b""), "and sealed again"
     support.by_hand(shop, old, 'echo fenced >"$PGDATA.fence"')
     reinstate(support.streaming(shop), old)

@@ -14,7 +14,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 
-# What is on the disk between steps of StartupXLOG: up to version 15 the signal is taken away first, since then last.
+# States on disk between steps of StartupXLOG. Up to version 15 standby.signal is removed first, later versions last.
 NO_SIGNAL = 'rm "$PGDATA/standby.signal"'
 BEGUN = f"""
     cp -p "$PGDATA/pg_wal/{{segment}}" "$PGDATA/pg_wal/{{new}}{{rest}}"
@@ -24,7 +24,7 @@ BEGUN = f"""
 """
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
@@ -43,7 +43,7 @@ def timeline(cluster: Cluster, node: str) -> int:
 
 @pytest.mark.parametrize("script", [NO_SIGNAL, BEGUN], ids=["before its timeline has begun", "after"])
 @pytest.mark.parametrize("recorded", [True, False], ids=["by haop", "by hand"])
-def test_who_was_killed_while_it_was_promoted_is_promoted_again(shop: Cluster, script: str, recorded: bool) -> None:
+def test_standby_killed_during_promotion_is_promoted_again(shop: Cluster, script: str, recorded: bool) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     before = timeline(shop, old)
     support.sql(shop, old, "CREATE TABLE paid AS SELECT 1 AS id")
@@ -63,13 +63,13 @@ def test_who_was_killed_while_it_was_promoted_is_promoted_again(shop: Cluster, s
     was, new = f"{before:08X}", f"{before + 1:08X}"
     values = {"segment": segment, "rest": segment[8:], "was": was, "new": new, "old": before, "at": at}
     support.by_hand(shop, standby, script.format(**values))
-    # Where it had begun its timeline it may have accepted something, for all that anybody can tell from outside.
+    # Once it has created its timeline it may have accepted writes; its files do not show whether it has.
     assert (shop.engine.role_on_disk(standby) is Role.STANDBY) is (recorded and script == NO_SIGNAL)
-    with pytest.raises(NoPrimary) as told:
+    with pytest.raises(NoPrimary) as raised:
         up(shop, Quiet())
-    assert "haop failover" in (told.value.hint or "")
+    assert "haop failover" in (raised.value.hint or "")
     wait_until(lambda: shop.engine.observe().standbys, deadline=60, waiting_for=f"{standby} to be a standby")
-    assert failover.execute(shop, None, quiet).node == standby
+    assert failover.execute(shop, None, ignore_event).node == standby
     assert support.sql(shop, standby, "SELECT id FROM paid") == [(1,)]
     assert timeline(shop, standby) > before
     assert (shop.project.state / "guard" / "timeline").read_text() == str(timeline(shop, standby)), "it is complete"

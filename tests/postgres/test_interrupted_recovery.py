@@ -1,4 +1,4 @@
-"""A primary that is stopped during crash recovery has the state of a standby: "shut down in recovery". It is none."""
+"""A primary stopped during crash recovery is "shut down in recovery" like a standby, but is still a primary."""
 
 from collections.abc import Iterator
 
@@ -31,8 +31,8 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     support.sql(shared, support.primary_of(shared), "DROP TABLE IF EXISTS paid")
 
 
-def silent(event: str, node: str) -> None:
-    """A rejoin's and a failover's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
 def crash_and_stop(cluster: Cluster, node: str) -> None:
@@ -51,7 +51,7 @@ def started_as(cluster: Cluster, node: str) -> Role:
 
 
 @pytest.mark.parametrize("promoted", [False, True], ids=["after a checkpoint", "just promoted"])
-def test_it_starts_as_the_primary_again(shop: Cluster, promoted: bool) -> None:
+def test_primary_stopped_in_crash_recovery_restarts_as_primary(shop: Cluster, promoted: bool) -> None:
     node = support.primary_of(shop)
     if promoted:  # PostgreSQL spreads the first checkpoint over minutes, if there is enough to write
         support.sql(shop, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
@@ -67,22 +67,22 @@ def test_it_starts_as_the_primary_again(shop: Cluster, promoted: bool) -> None:
     support.sql(shop, node, "DROP TABLE IF EXISTS unflushed")
 
 
-def test_it_is_recovered_and_rewound_after_a_failover(shop: Cluster) -> None:
-    """Before its recovery pg_rewind would see nothing after its last checkpoint, and find that nothing is to do."""
+def test_primary_stopped_in_crash_recovery_is_rewound_after_failover(shop: Cluster) -> None:
+    """Without crash recovery first, pg_rewind would miss the WAL after the last checkpoint and rewind nothing."""
     old = support.primary_of(shop)
     support.sql(shop, old, "CHECKPOINT")
     support.cut_stream(shop, support.standby_of(shop))
     crash_and_stop(shop, old)
-    assert failover.execute(shop, None, silent).complete
-    assert "rewind: diverged at" in rejoin.execute(shop, old, silent)
+    assert failover.execute(shop, None, ignore_event).complete
+    assert "rewind: diverged at" in rejoin.execute(shop, old, ignore_event)
     assert support.sql(shop, old, "SELECT count(*) FROM paid") == [(ROWS,)]
 
 
-def test_a_standby_that_is_stopped_during_its_promotion_stays_one(shop: Cluster) -> None:
-    """Also if it has replayed no checkpoint of its timeline yet, like a primary that was just promoted."""
+def test_standby_stopped_during_promotion_stays_standby(shop: Cluster) -> None:
+    """Even if, like a newly promoted primary, it has not replayed a checkpoint on its timeline yet."""
     node = support.primary_of(shop)
     support.sql(shop, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
-    switchover.execute(shop, switchover.plan(shop, None), Quiet(), silent)
+    switchover.execute(shop, switchover.plan(shop, None), Quiet(), ignore_event)
     primary = support.primary_of(shop)
     support.sql(shop, primary, "DELETE FROM paid WHERE id = 1")
     gone = "SELECT 1 WHERE NOT EXISTS (SELECT FROM paid WHERE id = 1)"
@@ -93,4 +93,4 @@ def test_a_standby_that_is_stopped_during_its_promotion_stays_one(shop: Cluster)
     support.by_hand(shop, node, f'cd "$PGDATA"; cp -p pg_wal/{segment} pg_wal/{begun}; rm standby.signal')
     support.streaming(shop).data.fence(primary)
     assert started_as(shop, node) is Role.STANDBY
-    assert failover.execute(shop, None, silent).node == node
+    assert failover.execute(shop, None, ignore_event).node == node

@@ -1,4 +1,4 @@
-"""`haop up` is killed, on first boot and while it converges; the next one completes."""
+"""`haop up` is killed during the first start or while it converges; the next `haop up` completes the work."""
 
 import random
 import re
@@ -17,13 +17,13 @@ from tests import support
 from tests.conftest import RUNTIMES, SEED, require
 from tests.failure_points import Timer, interrupt
 
-# A random instant is within so many seconds: of a first boot, of a converge with a restart, of one without.
+# Upper limits in seconds for a random kill: during the first start, a converge with a restart, and one without.
 SECONDS = {"local": (3.0, 2.5, 1.0), "compose": (5.0, 6.0, 1.5)}
 ROWS = 1000
-# What a converge has to change, alternately.
+# The changes that a converge applies, in turn.
 CHANGES = ("max_connections up", "a password", "max_connections down", "every password")
 _CONVERGING, _RESTARTING = "haop.engines.streaming.converge", "haop.engines.streaming.restart"
-# Where the first boot is killed; what is changed then; where the `up` that applies it is killed.
+# Kill point of the first start, the change that follows, and kill point of the `up` that applies the change.
 POINTS = {
     "initialising_and_standby_restarted": (
         f"before {_CONVERGING}._Converging._accepts_writes",
@@ -49,22 +49,22 @@ POINTS = {
 LAST = "after haop.operations.up._restart_outdated"
 
 
-def completed(cluster: Cluster) -> Cluster:
-    """The next one ends well, and the cluster is as asked for."""
+def complete_with_up(cluster: Cluster) -> Cluster:
+    """Run `haop up`, and assert that it succeeds and leaves no restart pending."""
     argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), "up", "--yes")
     process = subprocess.run(
         argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=240, check=False
     )
-    told = process.stdout
-    assert process.returncode == 0, told
+    output = process.stdout
+    assert process.returncode == 0, output
     found = status.observe(cluster)
-    assert found.health is Health.HEALTHY, (found.findings, told)
-    assert "restart-needed" not in told
+    assert found.health is Health.HEALTHY, (found.findings, output)
+    assert "restart-needed" not in output
     return cluster
 
 
 def change(root: Path, what: str) -> Cluster:
-    """The cluster, of which something else is asked for now."""
+    """Edit haop.toml or .env, and load the cluster again."""
     config, env = root / "haop.toml", root / ".env"
     if what.startswith("max_connections"):
         value = random.randrange(110, 130) if what.endswith("up") else random.randrange(60, 90)
@@ -84,7 +84,7 @@ def change(root: Path, what: str) -> Cluster:
     return Cluster.of(load(root))
 
 
-def as_asked_for(cluster: Cluster) -> None:
+def assert_converged(cluster: Cluster) -> None:
     wanted = cluster.project.spec.parameters.get("max_connections", "100")
     for node in cluster.project.spec.nodes:
         assert support.sql(cluster, node.name, "SHOW max_connections") == [(wanted,)]
@@ -101,7 +101,7 @@ def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, po
 @pytest.mark.soak_only
 @pytest.mark.repeated(60)
 def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder, repetition):
-    """The runtimes take turns."""
+    """The repetitions alternate between the runtimes."""
     runtime, what = RUNTIMES[repetition % 2], CHANGES[repetition // 2 % len(CHANGES)]
     random.seed(f"{SEED} {repetition}")
     boot, restarting, quick = SECONDS[runtime]
@@ -116,12 +116,12 @@ def kill_and_complete(folder, runtime, what, at, sooner=(None, None)):
     command = ("-C", cluster.project.root, "up", "--yes")
     try:
         interrupt(command, at[0], sooner=sooner[0])
-        completed(cluster)
+        complete_with_up(cluster)
         with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
             link.execute(f"CREATE TABLE kept AS SELECT id FROM generate_series(1, {ROWS}) AS id")
         cluster = change(cluster.project.root, what)
         interrupt(command, at[1], sooner=sooner[1])
-        as_asked_for(completed(cluster))
+        assert_converged(complete_with_up(cluster))
     except BaseException:
         support.print_logs(cluster)
         raise

@@ -1,4 +1,4 @@
-"""A primary that has lost WAL which it had sent: its standby knows more, and must not follow as if nothing were."""
+"""A primary loses WAL that it had already sent: its standby is ahead and must not silently follow it."""
 
 import json
 from collections.abc import Iterator
@@ -15,18 +15,18 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.soak.damage import damage
-from tests.soak.judging import told
+from tests.soak.invariants import reported_gaps
 from tests.support import Quiet
 
 
-def quiet(event: str, node: str) -> None:
-    """A rejoin's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
-def test_a_standby_that_is_ahead_of_its_primary_is_told_and_its_wal_is_kept(shared: Cluster) -> None:
-    """PostgreSQL recovers to the damage, and says nothing."""
+def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) -> None:
+    """PostgreSQL ends crash recovery at the damaged record without an error."""
     old, standby = support.primary_of(shared), support.standby_of(shared)
-    damage_what_was_sent(shared, old, standby, stop=True)
+    damage_sent_wal(shared, old, standby, stop=True)
     shared.runtime.start(shared.engine.services()[old])
     wait_until(lambda: shared.engine.observe().primary, deadline=60, waiting_for=f"{old} to accept writes")
     shared.runtime.start(shared.engine.services()[standby])
@@ -35,11 +35,11 @@ def test_a_standby_that_is_ahead_of_its_primary_is_told_and_its_wal_is_kept(shar
         deadline=60,
         waiting_for=f"{standby} to refuse",
     )
-    if shared.project.spec.runtime == "compose":  # whose engine starts it again and again
+    if shared.project.spec.runtime == "compose":  # Docker keeps restarting the container
         runs = lambda: shared.runtime.state(standby).state is State.RUNNING  # noqa: E731
         wait_until(runs, deadline=60, pause=0, waiting_for=f"{standby} to be started again")
     with pytest.raises(HaopError, match=f"haop rebuild {standby}") as stranded:
-        rejoin.execute(shared, standby, quiet)
+        rejoin.execute(shared, standby, ignore_event)
     assert stranded.value.hint == f"clone it again: haop rebuild {standby}"
     found = next(finding for finding in status.observe(shared).findings if finding.node == standby)
     assert f"haop rebuild {standby}" in (found.hint or "")
@@ -49,8 +49,8 @@ def test_a_standby_that_is_ahead_of_its_primary_is_told_and_its_wal_is_kept(shar
     assert up(shared, Quiet()).health == "healthy"
 
 
-def damage_what_was_sent(cluster: Cluster, old: str, standby: str, *, stop: bool) -> None:
-    """Of a primary that is killed then."""
+def damage_sent_wal(cluster: Cluster, old: str, standby: str, *, stop: bool) -> None:
+    """Kill the primary and corrupt WAL that the standby has already replayed."""
     support.sql(cluster, old, "CHECKPOINT")
     (begin,) = support.sql(cluster, old, "SELECT pg_current_wal_lsn()::text")[0]
     support.sql(cluster, old, "CREATE TABLE paid AS SELECT generate_series(1, 5000)")
@@ -74,25 +74,25 @@ def shop(runtime: str, major: int, folder: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_primary_does_not_start_without_what_a_standby_has(shop: Cluster) -> None:
-    """Its rows would be gone, and that standby with them."""
-    damage_what_was_sent(shop, "db1", "db2", stop=False)
+def test_primary_refuses_to_start_with_less_wal_than_standby(shop: Cluster) -> None:
+    """Otherwise the rows would be lost, and the standby would need a rebuild."""
+    damage_sent_wal(shop, "db1", "db2", stop=False)
     shop.runtime.start(shop.engine.services()["db1"])
     wait_until(
         lambda: "its WAL is damaged at 0/" in support.streaming(shop).last_decision("db1"),
         deadline=60,
         waiting_for="db1 to refuse",
     )
-    assert failover.execute(shop, None, quiet).node == "db2"
+    assert failover.execute(shop, None, ignore_event).node == "db2"
     assert support.sql(shop, "db2", "SELECT count(*) FROM paid") == [(5000,)]
 
 
-def test_what_a_primary_recovers_without_is_told_and_kept(shop: Cluster) -> None:
-    """Nobody else had it: PostgreSQL goes on as if its WAL had ended at the damage. Told once, not at each crash."""
+def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> None:
+    """No standby had that WAL, and PostgreSQL treats the damage as the end of WAL. Reported once, not per crash."""
     support.sql(shop, "db1", "CREATE TABLE counted AS SELECT 1 AS one")
     damage(shop, "db1")
     up(shop, Quiet())
-    [gap] = [gap for event in shop.project.events() for gap in told(event.detail or "")]
+    [gap] = [gap for event in shop.project.events() for gap in reported_gaps(event.detail or "")]
     [kept] = (shop.project.state / "salvage").glob("db1-1-*-lost")
     assert json.loads((kept / "meta.json").read_text())["from_lsn"] == str(gap.begin)
     assert [path.stat().st_size for path in kept.glob("0*")] == [2**24]
@@ -107,8 +107,8 @@ RECYCLED = "SELECT max(name) > pg_walfile_name(pg_current_wal_lsn()) FROM pg_ls_
 MESSAGES = "SELECT pg_logical_emit_message(false, '', repeat('x', 3000)) FROM generate_series(1, {})"
 
 
-def test_a_crash_is_no_damage(runtime: str, major: int, folder: Path) -> None:
-    """The last record ends in a page that was not written yet: of a recycled segment, it has WAL of long ago."""
+def test_crash_in_recycled_segment_is_not_wal_damage(runtime: str, major: int, folder: Path) -> None:
+    """The last record ends in a page that was not written yet and still holds old WAL of a recycled segment."""
     parameters = {"wal_keep_size": "0", "autovacuum": "off"}
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, parameters=parameters)
     with support.running(made) as shop:
@@ -126,5 +126,5 @@ def test_a_crash_is_no_damage(runtime: str, major: int, folder: Path) -> None:
         shop.runtime.kill("db1")
         assert up(shop, Quiet()).health == "healthy"
         assert support.sql(shop, "db1", "SELECT one FROM counted") == [(1,)]
-        assert not [gap for event in shop.project.events() for gap in told(event.detail or "")]
+        assert not [gap for event in shop.project.events() for gap in reported_gaps(event.detail or "")]
         assert not (shop.project.state / "salvage").exists()

@@ -1,7 +1,7 @@
-"""What the node script decides from what it finds: each time it is really started, as `docker start` would.
+"""The node script's decision for each state of the data directory, on a real start as by `docker start`.
 
-On processes: the script is the same in a container, and these tests put files in its way, which is quick in a folder.
-What it decides in a failover, a rejoin, a crash is tested on both runtimes, beside this file.
+Local only: the script is the same in a container, and planting files is faster in a local directory.
+Other modules in this folder test its decisions in a failover, a rejoin and a crash on both runtimes.
 """
 
 import shutil
@@ -27,7 +27,7 @@ from tests.support import Quiet
 
 @pytest.fixture(scope="module")
 def runtime() -> str:
-    """The one that `shared` has here."""
+    """Makes `shared` use the local runtime."""
     return "local"
 
 
@@ -42,8 +42,8 @@ def home(cluster: Cluster, node: str) -> Path:
     return cluster.project.state / "local" / node
 
 
-def decided(cluster: Cluster, node: str) -> str:
-    """Start a node; what its script decided."""
+def start_and_decide(cluster: Cluster, node: str) -> str:
+    """Start a node and return its script's decision."""
     log = home(cluster, node) / "log"
     before = log.stat().st_size
     cluster.runtime.start(cluster.engine.services()[node])
@@ -51,9 +51,9 @@ def decided(cluster: Cluster, node: str) -> str:
     return support.streaming(cluster).last_decision(node)
 
 
-def refused(cluster: Cluster, node: str) -> str:
-    """Start a node; it ends without a server, and this is why."""
-    decision = decided(cluster, node)
+def start_refused(cluster: Cluster, node: str) -> str:
+    """Start a node, assert that its script exits without starting PostgreSQL, and return the reason."""
+    decision = start_and_decide(cluster, node)
     assert decision.startswith("refuse: ")
     gone = {State.STOPPED, State.ABSENT}
     wait_until(lambda: cluster.runtime.state(node).state in gone, deadline=20, waiting_for=f"{node} to end")
@@ -61,47 +61,47 @@ def refused(cluster: Cluster, node: str) -> str:
     return decision
 
 
-def streams(cluster: Cluster, node: str) -> None:
-    """The node becomes a standby that streams; at no moment on the way are there two primaries."""
+def await_streaming(cluster: Cluster, node: str) -> None:
+    """Wait until the node streams, and assert that there are never two primaries meanwhile."""
 
-    def look() -> bool:
+    def is_streaming() -> bool:
         status = cluster.engine.observe()
         assert len(status.primaries) < 2, "two primaries"
         return status.streams(node)
 
-    wait_until(look, deadline=30, waiting_for=f"{node} to stream")
+    wait_until(is_streaming, deadline=30, waiting_for=f"{node} to stream")
 
 
-def put(cluster: Cluster, folder: Path, name: str) -> None:
-    """A file in a folder of the servers' user."""
+def create_file(cluster: Cluster, folder: Path, name: str) -> None:
+    """Create a directory with one file, as the servers' OS user."""
     with support.local(cluster).run_as.files():
         folder.mkdir()
         (folder / name).write_text("something")
 
 
 def fail_over(cluster: Cluster) -> tuple[str, str]:
-    """Kill the primary, promote the standby; their names."""
+    """Kill the primary and promote the standby; return both names."""
     old = support.primary_of(cluster)
     cluster.runtime.kill(old)
-    return old, failover.execute(cluster, None, silent).node
+    return old, failover.execute(cluster, None, ignore_event).node
 
 
-def silent(event: str, node: str) -> None:
-    """A rejoin's and a failover's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
-def test_a_node_that_several_start_at_once_starts_once(shop: Cluster) -> None:
+def test_concurrent_starts_start_node_once(shop: Cluster) -> None:
     node = support.standby_of(shop)
     shop.runtime.stop(node)
     before, service = (home(shop, node) / "log").stat().st_size, shop.engine.services()[node]
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(shop.runtime.start, [service] * 4))
-    streams(shop, node)
+    await_streaming(shop, node)
     assert (home(shop, node) / "log").read_bytes()[before:].count(b":  haop: follow: ") == 1
 
 
 @pytest.mark.core("user")
-def test_the_first_node_initialises_once_and_never_again(shop: Cluster) -> None:
+def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     initialised = (home(shop, "db1") / "log").read_text().count("haop: initialise: ")
     assert initialised == 1
     if support.primary_of(shop) == "db1":
@@ -113,29 +113,29 @@ def test_the_first_node_initialises_once_and_never_again(shop: Cluster) -> None:
     rendered = script.read_text()
     script.write_text(rendered.replace("await_primary 60", "await_primary 1"))
     assert script.read_text() != rendered
-    assert "no primary answers" in refused(shop, "db1")
+    assert "no primary answers" in start_refused(shop, "db1")
     script.write_text(rendered)
     assert not (home(shop, "db1") / "data").exists()
-    decided(shop, "db2")
+    start_and_decide(shop, "db2")
     wait_until(lambda: shop.engine.observe().primary, deadline=20, waiting_for="db2 to accept writes")
-    assert decided(shop, "db1").startswith("clone: db2 is primary on timeline ")
-    streams(shop, "db1")
+    assert start_and_decide(shop, "db1").startswith("clone: db2 is primary on timeline ")
+    await_streaming(shop, "db1")
     assert (home(shop, "db1") / "log").read_text().count("haop: initialise: ") == 1
 
 
-def test_what_an_interrupted_clone_left_is_removed_by_the_next(shop: Cluster) -> None:
+def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
     support.set_aside(shop, standby)
     side = home(shop, standby) / "data.clone"
-    put(shop, side, "left-over")
-    assert decided(shop, standby).startswith("clone: ")
-    streams(shop, standby)
+    create_file(shop, side, "left-over")
+    assert start_and_decide(shop, standby).startswith("clone: ")
+    await_streaming(shop, standby)
     assert not side.exists()
     assert not (home(shop, standby) / "data" / "left-over").exists()
 
 
-def test_a_clone_killed_in_the_middle_leaves_the_primary_alone_and_up_completes_it(shop: Cluster) -> None:
+def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
     started = support.sql(shop, primary, "SELECT pg_postmaster_start_time()")
@@ -157,67 +157,67 @@ def test_a_clone_killed_in_the_middle_leaves_the_primary_alone_and_up_completes_
 
 
 @pytest.mark.core("user")
-def test_somebody_elses_files_are_neither_used_nor_removed(shop: Cluster) -> None:
+def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
     support.set_aside(shop, standby)
     data = home(shop, standby) / "data"
-    put(shop, data, "notes.txt")
-    assert "has files, but is not a PostgreSQL data directory" in refused(shop, standby)
+    create_file(shop, data, "notes.txt")
+    assert "has files, but is not a PostgreSQL data directory" in start_refused(shop, standby)
     assert [path.name for path in data.iterdir()] == ["notes.txt"]
     shutil.rmtree(data)
 
 
-def test_a_standby_follows_the_primary_that_answers_else_the_one_it_knows(shop: Cluster) -> None:
+def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
-    assert decided(shop, standby).startswith(f"follow: {primary} on timeline ")
-    streams(shop, standby)
+    assert start_and_decide(shop, standby).startswith(f"follow: {primary} on timeline ")
+    await_streaming(shop, standby)
     shop.runtime.stop(primary)
     shop.runtime.stop(standby)
-    assert decided(shop, standby).startswith("follow: the last known primary; no primary answers")
-    assert decided(shop, primary).startswith("primary: timeline ")
-    streams(shop, standby)
+    assert start_and_decide(shop, standby).startswith("follow: the last known primary; no primary answers")
+    assert start_and_decide(shop, primary).startswith("primary: timeline ")
+    await_streaming(shop, standby)
 
 
-def test_a_standby_starts_though_a_setting_is_lower_now_than_the_primary_had_it(shop: Cluster) -> None:
+def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     conf = shop.project.stack / "postgresql.conf"
     rendered = conf.read_text()
     conf.write_text(f"{rendered}\nmax_connections = '117'\nmax_prepared_transactions = 3\n")
     for node in (standby, primary):
         shop.runtime.stop(node)
-    decided(shop, primary)
-    assert "as on the primary" not in decided(shop, standby)
-    streams(shop, standby)
-    shop.runtime.stop(standby)  # its last restart point knows what the primary has
+    start_and_decide(shop, primary)
+    assert "as on the primary" not in start_and_decide(shop, standby)
+    await_streaming(shop, standby)
+    shop.runtime.stop(standby)  # its last restartpoint records the primary's settings
     conf.write_text(f"{rendered}\nmax_connections = '50'\n")
-    told = decided(shop, standby)
-    assert told.startswith(f"follow: {primary} on timeline ")
-    assert "; max_connections = 117 as on the primary, haop.toml says 50" in told
-    assert "; max_prepared_transactions = 3 as on the primary, haop.toml says 0" in told
-    streams(shop, standby)
+    decision = start_and_decide(shop, standby)
+    assert decision.startswith(f"follow: {primary} on timeline ")
+    assert "; max_connections = 117 as on the primary, haop.toml says 50" in decision
+    assert "; max_prepared_transactions = 3 as on the primary, haop.toml says 0" in decision
+    await_streaming(shop, standby)
     assert support.sql(shop, standby, "SHOW max_connections") == [("117",)]
     shop.runtime.stop(standby)
     support.set_aside(shop, standby)
-    assert decided(shop, standby).startswith("clone: ")
-    streams(shop, standby)
+    assert start_and_decide(shop, standby).startswith("clone: ")
+    await_streaming(shop, standby)
     assert "max_connections = 117 as on the primary" in support.streaming(shop).last_decision(standby)
     shop.runtime.stop(primary)
-    decided(shop, primary)
-    streams(shop, standby)
+    start_and_decide(shop, primary)
+    await_streaming(shop, standby)
     shop.runtime.stop(standby)
-    assert "as on the primary" not in decided(shop, standby)
+    assert "as on the primary" not in start_and_decide(shop, standby)
     assert support.sql(shop, primary, "SHOW max_connections") == [("50",)]
     conf.write_text(rendered)
 
 
-def test_an_interrupted_rewind_refuses_and_its_advice_heals_it(shop: Cluster) -> None:
+def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
     support.local(shop)._folders.mark(standby, "rewinding")
-    assert f"unusable: haop rebuild {standby}" in refused(shop, standby)
-    found = up(shop, Quiet())  # the rest is as it should be
+    assert f"unusable: haop rebuild {standby}" in start_refused(shop, standby)
+    found = up(shop, Quiet())  # the other node is healthy
     with pytest.raises(Refused) as not_restarted:
         restart.one(shop, standby, Quiet())
     assert not_restarted.value.hint == f"clone it again: haop rebuild {standby}"
@@ -226,7 +226,7 @@ def test_an_interrupted_rewind_refuses_and_its_advice_heals_it(shop: Cluster) ->
     support.set_aside(shop, standby)
 
 
-def test_a_rewind_that_was_killed_before_it_changed_anything_is_tried_again(shop: Cluster) -> None:
+def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     support.sql(shop, old, "CREATE TABLE lost AS SELECT 1")
@@ -246,11 +246,11 @@ def test_a_rewind_that_was_killed_before_it_changed_anything_is_tried_again(shop
     wait_until((home(shop, old) / "data.begun").exists, deadline=60, waiting_for="pg_rewind to begin")
     runtime.kill(old)
     runtime._bindir = real
-    assert rejoin.execute(shop, old, silent).startswith("rewind: diverged at 0/")
+    assert rejoin.execute(shop, old, ignore_event).startswith("rewind: diverged at 0/")
     shutil.rmtree(hanging)
 
 
-def test_a_single_record_before_half_a_record_is_kept(folder: Path, major: int) -> None:
+def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> None:
     with support.running(support.make_project(folder / "shop", postgres=require(major))) as shop:
         ((last,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', 'on both')::text")
         shop.engine.await_replay(Lsn.parse(str(last)))
@@ -261,13 +261,13 @@ def test_a_single_record_before_half_a_record_is_kept(folder: Path, major: int) 
         segment, offset = divmod(Lsn.parse(str(own)).position, 2**24)
         with (home(shop, "db1") / "data" / "pg_wal" / f"{1:08X}{segment:016X}").open("r+b") as wal:
             wal.seek((offset // 8192 + 1) * 8192)
-            wal.write(bytes(65536))  # it has died before it wrote these pages
+            wal.write(bytes(65536))  # simulates a crash before these pages were written
         support.promote_without_salvage(shop)
-        assert "WAL that only db1 had" in rejoin.execute(shop, "db1", silent)
+        assert "WAL that only db1 had" in rejoin.execute(shop, "db1", ignore_event)
 
 
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A fake: no disk fails on demand."""
+    """`sync` is faked, because a real disk cannot be made to fail on demand."""
     old, failing = support.primary_of(shop), shop.project.state / "failing"
     shop.runtime.kill(old)
     support.promote_without_salvage(shop)
@@ -277,46 +277,46 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     with monkeypatch.context() as meanwhile:
         meanwhile.setenv("PATH", str(failing), prepend=":")
         with pytest.raises(HaopError, match="cannot flush the rewound data: Input/output error"):
-            rejoin.execute(shop, old, silent)
+            rejoin.execute(shop, old, ignore_event)
     assert shop.runtime.state(old).needs_rebuild
     support.set_aside(shop, old)
 
 
 @pytest.mark.core
 @pytest.mark.parametrize("how", ["by itself", "by up"])
-def test_an_old_primary_that_comes_back_unfenced_becomes_a_standby(shop: Cluster, how: str) -> None:
+def test_unfenced_old_primary_becomes_standby(shop: Cluster, how: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     support.sql(shop, old, "CREATE TABLE lost AS SELECT 1")
     shop.runtime.kill(old)
     support.sql(shop, new, "SELECT pg_promote()")
     if how == "by itself":
-        decided(shop, old)
+        start_and_decide(shop, old)
     else:
         up(shop, Quiet())
-    streams(shop, old)
+    await_streaming(shop, old)
     assert support.streaming(shop).last_decision(old).startswith("rewind: diverged at 0/")
     assert support.primary_of(shop) == new
     assert support.sql(shop, old, "SELECT to_regclass('lost')") == [(None,)]
 
 
-def test_an_old_primary_does_not_start_while_a_standby_knows_of_a_later_one_that_is_down(folder: Path) -> None:
+def test_old_primary_refuses_to_start_if_standby_has_later_timeline(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", nodes=3)) as cluster:
         cluster.runtime.kill("db1")
         support.sql(cluster, "db2", "SELECT pg_promote()")
         cluster.runtime.stop("db3")
-        assert decided(cluster, "db3").startswith("follow: db2 on timeline 2")
-        streams(cluster, "db3")
+        assert start_and_decide(cluster, "db3").startswith("follow: db2 on timeline 2")
+        await_streaming(cluster, "db3")
         cluster.runtime.kill("db2")
-        assert "a standby is on timeline 2" in refused(cluster, "db1")
-        assert decided(cluster, "db2").startswith("primary: timeline 2")
+        assert "a standby is on timeline 2" in start_refused(cluster, "db1")
+        assert start_and_decide(cluster, "db2").startswith("primary: timeline 2")
         wait_until(lambda: cluster.engine.observe().primary, deadline=20, waiting_for="db2 to accept writes")
-        assert "db2 on timeline 2" in decided(cluster, "db1")
-        streams(cluster, "db1")
+        assert "db2 on timeline 2" in start_and_decide(cluster, "db1")
+        await_streaming(cluster, "db1")
 
 
 @pytest.mark.parametrize("how", ["kill", "stop"])
-def test_a_diverged_standby_that_went_down_does_not_keep_what_the_new_primary_never_had(folder: Path, how: str) -> None:
+def test_stopped_diverged_standby_is_rewound(folder: Path, how: str) -> None:
     with support.running(support.make_project(folder / "shop", nodes=3)) as cluster:
         support.cut_stream(cluster, "db2")
         support.sql(cluster, "db1", "CREATE TABLE lost AS SELECT 1")
@@ -327,8 +327,8 @@ def test_a_diverged_standby_that_went_down_does_not_keep_what_the_new_primary_ne
         support.streaming(cluster).repoint("db3", "db2")
         wait_until(lambda: diverged(cluster, "db3"), deadline=20, waiting_for="db3 to know of the new timeline")
         getattr(cluster.runtime, how)("db3")
-        assert "; WAL that only db3 had, 0/" in rejoin.execute(cluster, "db3", silent)
-        streams(cluster, "db3")
+        assert "; WAL that only db3 had, 0/" in rejoin.execute(cluster, "db3", ignore_event)
+        await_streaming(cluster, "db3")
         assert not support.sql(cluster, "db3", there)
 
 
@@ -338,31 +338,31 @@ def diverged(cluster: Cluster, node: str) -> str | None:
     return status.diverged(found)
 
 
-def test_between_two_primaries_of_one_timeline_nobody_is_chosen(folder: Path) -> None:
+def test_node_refuses_to_choose_between_two_primaries_on_one_timeline(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", nodes=3)) as cluster:
         cluster.runtime.kill("db1")
         for node in ("db2", "db3"):
             support.sql(cluster, node, "SELECT pg_promote()")
-        assert "db2 and db3 are both primary on timeline 2" in refused(cluster, "db1")
+        assert "db2 and db3 are both primary on timeline 2" in start_refused(cluster, "db1")
         assert (home(cluster, "db1") / "data" / "PG_VERSION").exists()
 
 
-def test_the_fence_marker_lies_beside_the_data_and_no_clone_carries_it(shop: Cluster) -> None:
+def test_fence_marker_is_outside_data_directory_and_not_cloned(shop: Cluster) -> None:
     old, new = fail_over(shop)
     marker = home(shop, old) / "data.fence"
     assert marker.read_text() == "fenced\n"
     assert not list((home(shop, old) / "data").glob("*fence*"))
     support.set_aside(shop, old)
     support.local(shop)._folders.mark(new, "reinstate")
-    assert decided(shop, old).startswith(f"clone: {new} is primary on timeline ")
-    streams(shop, old)
+    assert start_and_decide(shop, old).startswith(f"clone: {new} is primary on timeline ")
+    await_streaming(shop, old)
     assert not marker.exists()
     assert not list((home(shop, old) / "data").glob("*fence*"))
     (home(shop, new) / "data.fence").unlink()
 
 
 def foreign_data(cluster: Cluster, node: str, maker: Cluster) -> None:
-    """Put a data directory, made by the PostgreSQL of `maker`, in the place of a stopped node's."""
+    """Replace a node's data directory with a new one from the initdb of `maker`."""
     cluster.runtime.stop(node)
     support.set_aside(cluster, node)
     argv = (str(support.local(maker)._bindir / "initdb"), "-N", "-U", "postgres", "-A", "reject", "--locale=C", "-D")
@@ -372,7 +372,7 @@ def foreign_data(cluster: Cluster, node: str, maker: Cluster) -> None:
 def test_data_of_another_cluster_is_refused_by_the_script_and_by_up(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     foreign_data(shop, standby, shop)
-    assert "belongs to another cluster" in refused(shop, standby)
+    assert "belongs to another cluster" in start_refused(shop, standby)
     with pytest.raises(Refused, match="belongs to another cluster"):
         up(shop, Quiet())
     support.set_aside(shop, standby)
@@ -383,7 +383,7 @@ def test_data_of_another_major_version_is_refused_by_the_script_and_by_up(folder
     cluster = support.make_project(folder / "shop", postgres=require(18))
     with support.running(cluster):
         foreign_data(cluster, "db2", old)
-        assert "has data of PostgreSQL 15; haop.toml says 18" in refused(cluster, "db2")
+        assert "has data of PostgreSQL 15; haop.toml says 18" in start_refused(cluster, "db2")
         events = (cluster.project.state / "events.jsonl").read_bytes()
         done = haop("-C", "shop", "up")
         assert done.code == 2
@@ -393,11 +393,11 @@ def test_data_of_another_major_version_is_refused_by_the_script_and_by_up(folder
         assert support.primary_of(cluster) == "db1"
 
 
-def test_a_log_line_that_a_kill_cut_short_does_not_swallow_the_next_decision(folder: Path) -> None:
+def test_truncated_log_line_does_not_hide_next_decision(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop")) as cluster:
         cluster.runtime.stop("db2")
         with (home(cluster, "db2") / "log").open("a") as log:
             log.write("2026-11-24 13:00:00.000 UTC [1] FATAL:  termina")
         cluster.runtime.start(cluster.engine.services()["db2"])
-        streams(cluster, "db2")
+        await_streaming(cluster, "db2")
         assert support.streaming(cluster).last_decision("db2").startswith("follow: db1")

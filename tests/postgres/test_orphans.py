@@ -1,6 +1,6 @@
-"""Processes of a server that outlive their postmaster, or work in its data by another path: a fence ends them all.
+"""Fencing kills backends that outlive their postmaster, also if the data directory is reached through a symlink.
 
-On processes: a container ends with its first process.
+Local only: a container stops when its first process exits.
 """
 
 import os
@@ -26,8 +26,8 @@ _FOR_EVER = "DO $$ BEGIN LOOP PERFORM 1; END LOOP; END $$"
 
 
 @pytest.fixture
-def elsewhere(runtime: str, folder: Path) -> Iterator[tuple[Cluster, Path]]:
-    """A cluster whose primary's data directory is a link, and where it leads."""
+def symlinked_data(runtime: str, folder: Path) -> Iterator[tuple[Cluster, Path]]:
+    """A cluster whose primary's data directory is a symlink, and the link's target."""
     cluster = support.make_project(folder / "shop", runtime=runtime, nodes=2)
     data = cluster.project.state / "local" / "db1" / "data"
     with support.running(cluster):
@@ -40,11 +40,11 @@ def elsewhere(runtime: str, folder: Path) -> Iterator[tuple[Cluster, Path]]:
 
 
 @only_local
-def test_a_fence_ends_busy_sessions_by_whichever_path_they_work_in_the_data(
-    elsewhere: tuple[Cluster, Path],
+def test_fence_kills_busy_backends_in_symlinked_data_directory(
+    symlinked_data: tuple[Cluster, Path],
 ) -> None:
-    """They notice neither that their postmaster is gone nor a signal less than SIGKILL, and could still commit."""
-    cluster, data = elsewhere
+    """Busy backends notice neither the postmaster's death nor any signal but SIGKILL, and could still commit."""
+    cluster, data = symlinked_data
     postmaster = int((data / "postmaster.pid").read_text().splitlines()[0])
     sessions = [support.connect(cluster, "db1", cluster.accounts.admin) for _ in range(10)]
     for session in sessions:
@@ -53,7 +53,7 @@ def test_a_fence_ends_busy_sessions_by_whichever_path_they_work_in_the_data(
     wait_until(lambda: support.sql(cluster, "db1", busy), deadline=60, waiting_for="sessions to be busy")
     os.kill(postmaster, signal.SIGKILL)
     support.streaming(cluster).data.fence("db1")
-    assert _working_in(data) == []
+    assert _pids_with_cwd(data) == []
     for session in sessions:
         session.close()
 
@@ -63,7 +63,7 @@ def _busy(session: "psycopg.Connection[tuple[object, ...]]") -> None:
         session.execute(_FOR_EVER)
 
 
-def _working_in(data: Path) -> list[str]:
+def _pids_with_cwd(data: Path) -> list[str]:
     found = []
     for entry in Path("/proc").iterdir():
         try:
@@ -76,27 +76,27 @@ def _working_in(data: Path) -> list[str]:
 
 @pytest.fixture
 def data(folder: Path) -> Iterator[tuple[Cluster, Path]]:
-    """A project of which nothing runs, and the data directory of its first node."""
+    """A project that is not running, and the data directory of its first node."""
     cluster = support.make_project(folder / "shop")
     data = cluster.project.state / "local" / "db1" / "data"
     data.mkdir(parents=True)
     support.give_to_servers(cluster)
     yield cluster, data
-    for pid in _working_in(data):
+    for pid in _pids_with_cwd(data):
         os.kill(int(pid), signal.SIGKILL)
 
 
-def test_hundreds_of_busy_orphans_end_together(data: tuple[Cluster, Path]) -> None:
-    """Found, killed and awaited one by one, 100 took 15 s: those that go on take the machine."""
+def test_fence_kills_many_busy_orphans_quickly(data: tuple[Cluster, Path]) -> None:
+    """Killing 100 orphans one by one takes 15 s, because the remaining ones use all CPU time."""
     cluster, where = data
-    _many(where, 100, support.local(cluster).run_as)
+    _start_orphans(where, 100, support.local(cluster).run_as)
     began = time.monotonic()
     support.streaming(cluster).data.fence("db1")
     assert time.monotonic() - began < 10
-    assert _working_in(where) == []
+    assert _pids_with_cwd(where) == []
 
 
-def test_an_operators_shell_in_the_data_directory_goes_on(data: tuple[Cluster, Path]) -> None:
+def test_fence_spares_shell_in_data_directory(data: tuple[Cluster, Path]) -> None:
     cluster, where = data
     with subprocess.Popen(["sleep", "60"], cwd=where) as shell:
         support.streaming(cluster).data.fence("db1")
@@ -104,10 +104,10 @@ def test_an_operators_shell_in_the_data_directory_goes_on(data: tuple[Cluster, P
         shell.kill()
 
 
-def _many(folder: Path, count: int, run_as: RunAs) -> None:
-    """So many processes by the server's name, busy, whose parent is gone."""
+def _start_orphans(folder: Path, count: int, run_as: RunAs) -> None:
+    """Start `count` busy processes named postgres whose parent has exited."""
     (folder / "postgres").symlink_to("/bin/sh")
     script = f"i=0; while [ $i -lt {count} ]; do ./postgres -c 'while :; do :; done' & i=$((i+1)); done; kill -9 $$"
-    who: dict[str, Any] = {"user": run_as.uid, "group": run_as.gid} if run_as.switches else {}
-    subprocess.run([str(folder / "postgres"), "-c", script], cwd=folder, check=False, **who)
-    assert len(_working_in(folder)) == count
+    credentials: dict[str, Any] = {"user": run_as.uid, "group": run_as.gid} if run_as.switches else {}
+    subprocess.run([str(folder / "postgres"), "-c", script], cwd=folder, check=False, **credentials)
+    assert len(_pids_with_cwd(folder)) == count

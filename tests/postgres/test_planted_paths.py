@@ -1,6 +1,6 @@
-"""Links, pipes, devices and files of others at every path that haop opens: nothing outside of the project is touched.
+"""Symlinks, FIFOs and devices planted at every path that haop opens: haop touches nothing outside the project.
 
-Which paths these are Python itself tells, while a cluster lives through what haop does with one: none is forgotten.
+A Python audit hook collects the paths while the commands run on a cluster, so no path is missed.
 """
 
 import os
@@ -23,61 +23,61 @@ from tests import support
 from tests.conftest import Haop
 from tests.findings import assert_succeeded
 
-# A command in a process that tells which paths it opens, makes, renames, removes, or changes the owner of.
-WATCHED = """
+# Runs a command and records the paths that it opens, creates, renames, removes or chowns.
+AUDITED_COMMAND = """
 import os, sys
-root, told = sys.argv[1], os.open(sys.argv[2], os.O_WRONLY | os.O_APPEND)
+root, record = sys.argv[1], os.open(sys.argv[2], os.O_WRONLY | os.O_APPEND)
 
-def hear(event, arguments):
+def audit(event, arguments):
     if event == "open" or (event.startswith(("os.", "shutil.")) and "env" not in event):
         for path in arguments[:1] if event == "open" else arguments:
             if isinstance(path, str) and (path.startswith(root + "/") or "/" not in path):
-                os.write(told, os.fsencode(path.removeprefix(root + "/") + "\\n"))  # threads break a file's buffer
+                os.write(record, os.fsencode(path.removeprefix(root + "/") + "\\n"))  # unbuffered: thread-safe
 
-sys.addaudithook(hear)
+sys.addaudithook(audit)
 sys.argv = ["haop", "-C", root, *sys.argv[3:]]
 from haop.cli.app import main
 main()
 """
-LIFE = (
+LIFE_CYCLE = (
     "up", "status", "check --contents", "doctor", "logs", "events", "dsn", "psql -c SELECT", "render", "guard status",
     "switchover --yes", "restart db2 --yes", "rebuild db1 --yes", "drill failover --yes", "drill history",
     "salvage list", "doctor --fix --yes", "down",
 )  # fmt: skip
-FREE = {"haop.toml"}  # it is only read
-# Where data may lie on another disk, who has made the link may write there.
-MAY_LEAD = set() if os.geteuid() == 0 else {".haop/local/db2", ".haop/local/db2/data"}
+READ_ONLY_PATHS = {"haop.toml"}  # it is only read
+# These may be symlinks to another disk, where the user who made the link may write anyway.
+MAY_BE_SYMLINK = set() if os.geteuid() == 0 else {".haop/local/db2", ".haop/local/db2/data"}
 SECRET = "known to root alone"
 
 
 @pytest.fixture(scope="module")
-def lived() -> Iterator[tuple[Cluster, list[str]]]:
-    """A cluster that is down again, and the paths below its folder that haop has used."""
+def used_paths() -> Iterator[tuple[Cluster, list[str]]]:
+    """A stopped cluster, and the paths in its project directory that haop has used."""
     with support.folder() as folder:
         cluster = support.make_project(folder / "shop", guard=True)
-        root, told = cluster.project.root, folder / "told"
-        told.touch(mode=0o666)
+        root, record = cluster.project.root, folder / "told"
+        record.touch(mode=0o666)
         try:
-            for command in LIFE:
-                argv = (sys.executable, "-P", "-c", WATCHED, str(root), str(told), *command.split(maxsplit=2))
+            for command in LIFE_CYCLE:
+                argv = (sys.executable, "-P", "-c", AUDITED_COMMAND, str(root), str(record), *command.split(maxsplit=2))
                 done = subprocess.run(argv, capture_output=True, text=True, check=False)
-                print(command, done.stderr)  # whole, where it fails
+                print(command, done.stderr)  # shown in full if the test fails
                 assert_succeeded(command, done)
-            yield cluster, _whole(root, told.read_text().splitlines())
+            yield cluster, _resolve_paths(root, record.read_text().splitlines())
         finally:
             support.end(cluster)
 
 
-def _whole(root: Path, told: list[str]) -> list[str]:
-    """Names that were opened within an open folder stand for each file of that name."""
-    names = {path for path in told if "/" not in path}
+def _resolve_paths(root: Path, recorded: list[str]) -> list[str]:
+    """A bare name was opened relative to a directory descriptor, and stands for every file of that name."""
+    names = {path for path in recorded if "/" not in path}
     here = [str(path.relative_to(root)) for path in root.rglob("*") if path.name in names]
-    return sorted({path.rstrip("/") for path in (*told, *here) if "/" in path or (root / path).exists()})
+    return sorted({path.rstrip("/") for path in (*recorded, *here) if "/" in path or (root / path).exists()})
 
 
 @pytest.fixture
 def outside(folder: Path) -> Iterator[Path]:
-    """A folder of root's with a secret; as it was afterwards."""
+    """A directory of root's with a secret file, which must be unchanged after the test."""
     canary = folder / "canary"
     canary.mkdir(mode=0o755)
     (canary / "file").write_text(SECRET)
@@ -89,13 +89,15 @@ def outside(folder: Path) -> Iterator[Path]:
 
 def _state(where: Path) -> dict[str, tuple[object, ...]]:
     found = {str(path): path.lstat() for path in (where, *where.rglob("*"))}
-    told = {path: (s.st_mode, s.st_uid, s.st_gid, s.st_size, s.st_mtime_ns, s.st_ctime_ns) for path, s in found.items()}
-    return {**told, "secret": ((where / "file").read_text(),)}
+    stats = {
+        path: (s.st_mode, s.st_uid, s.st_gid, s.st_size, s.st_mtime_ns, s.st_ctime_ns) for path, s in found.items()
+    }
+    return {**stats, "secret": ((where / "file").read_text(),)}
 
 
 @contextmanager
 def planted(path: Path, plant: Callable[[Path], None]) -> Iterator[None]:
-    """Something else in the place of a file or folder, for as long as the context lasts."""
+    """Replace a file or directory with a planted one for the duration of the context."""
     aside = path.with_name(f"{path.name}.aside")
     path.parent.mkdir(parents=True, exist_ok=True)
     there = os.path.lexists(path)
@@ -112,7 +114,7 @@ def planted(path: Path, plant: Callable[[Path], None]) -> Iterator[None]:
 
 
 def plants(outside: Path) -> dict[str, Callable[[Path], None]]:
-    """What somebody may have put there; the last two as root alone."""
+    """Functions that plant a special file; only root can create a device."""
     found: dict[str, Callable[[Path], None]] = {
         "a link to a file": lambda path: path.symlink_to(outside / "file"),
         "a link to a folder": lambda path: path.symlink_to(outside),
@@ -123,12 +125,16 @@ def plants(outside: Path) -> dict[str, Callable[[Path], None]]:
     return found
 
 
-def test_what_is_no_file_of_the_projects_is_refused_wherever_haop_writes(
-    lived: tuple[Cluster, list[str]], outside: Path
+def test_symlinks_and_special_files_in_project_are_refused(
+    used_paths: tuple[Cluster, list[str]], outside: Path
 ) -> None:
-    cluster, paths = lived
+    cluster, paths = used_paths
     root = cluster.project.root
-    own = [path for path in paths if not path.startswith((".haop/local/", ".haop/postgres-")) and path not in FREE]
+    own = [
+        path
+        for path in paths
+        if not path.startswith((".haop/local/", ".haop/postgres-")) and path not in READ_ONLY_PATHS
+    ]
     assert len(own) > 20, "it does find them"
     for path in own:
         for what, plant in plants(outside).items():
@@ -144,8 +150,8 @@ def _refusal(root: Path) -> str:
     return "it is not refused"
 
 
-def test_folders_that_nobody_knows_keep_nothing_from_ending(folder: Path, outside: Path, haop: Haop) -> None:
-    """The log of a node that haop.toml does not name any more, and a link among the nodes' folders."""
+def test_unknown_node_directories_do_not_block_prune_or_down(folder: Path, outside: Path, haop: Haop) -> None:
+    """The log of a node that is no longer in haop.toml, and a symlink among the nodes' directories."""
     root = support.make_project(folder / "shop").project.root
     try:
         assert haop("-C", str(root), "up").code == 0
@@ -160,26 +166,30 @@ def test_folders_that_nobody_knows_keep_nothing_from_ending(folder: Path, outsid
         haop("-C", str(root), "down", "--volumes", "--yes")
 
 
-def test_what_the_servers_user_has_planted_leads_root_nowhere(lived: tuple[Cluster, list[str]], outside: Path) -> None:
-    """Each thing that the runtime does with a node's folder, with something else in the place of each thing in it."""
-    cluster, paths = lived
+def test_root_does_not_follow_links_planted_by_server_user(
+    used_paths: tuple[Cluster, list[str]], outside: Path
+) -> None:
+    """Run every runtime operation on a node's directory, with each path in it replaced in turn."""
+    cluster, paths = used_paths
     run_as = support.local(cluster).run_as
-    theirs = sorted({path.replace("/db1", "/db2") for path in paths if path.startswith(".haop/local/db")} - MAY_LEAD)
+    theirs = sorted(
+        {path.replace("/db1", "/db2") for path in paths if path.startswith(".haop/local/db")} - MAY_BE_SYMLINK
+    )
     assert len(theirs) > 10, "it does find them"
     for path in theirs:
         for what, plant in plants(outside).items():
             place = cluster.project.root / path
             with planted(place, plant):
                 os.chown(place, run_as.uid, run_as.gid, follow_symlinks=False)
-                told = _in_time(lambda: _everything(cluster, "db2"), f"{what} at {path}")
-            if run_as.switches:  # else what is outside is as much theirs
-                assert SECRET not in told, f"{what} at {path}"
+                output = _with_timeout(lambda: _run_all_operations(cluster, "db2"), f"{what} at {path}")
+            if run_as.switches:  # otherwise the same user owns the outside directory too
+                assert SECRET not in output, f"{what} at {path}"
             shutil.rmtree(cluster.project.state / "salvage", ignore_errors=True)
 
 
-def _everything(cluster: Cluster, node: str) -> str:
-    """What it said and returned."""
-    runtime, data, told = support.local(cluster), support.streaming(cluster).data, []
+def _run_all_operations(cluster: Cluster, node: str) -> str:
+    """Return the results, errors and collected files of all operations as one string."""
+    runtime, data, results = support.local(cluster), support.streaming(cluster).data, []
     into = cluster.project.state / "salvage"
 
     def lines(found: Iterator[LogLine]) -> list[LogLine]:
@@ -202,18 +212,18 @@ def _everything(cluster: Cluster, node: str) -> str:
     )
     for step in steps:
         try:
-            told.append(step())
+            results.append(step())
         except (HaopError, OSError) as problem:
-            told.append(problem)
+            results.append(problem)
     kept = [path.read_bytes() for path in into.rglob("*") if path.is_file()] if into.is_dir() else []
-    return repr((told, kept))
+    return repr((results, kept))
 
 
-def _in_time(act: Callable[[], str], what: str) -> str:
-    """A pipe that nobody writes to would hold it for ever."""
-    told: list[str] = []
-    thread = threading.Thread(target=lambda: told.append(act()), daemon=True)
+def _with_timeout(act: Callable[[], str], what: str) -> str:
+    """Opening a FIFO without a writer would block forever."""
+    results: list[str] = []
+    thread = threading.Thread(target=lambda: results.append(act()), daemon=True)
     thread.start()
     thread.join(60)
-    assert told, f"{what} holds haop up"
-    return told[0]
+    assert results, f"{what} holds haop up"
+    return results[0]

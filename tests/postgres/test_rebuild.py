@@ -1,4 +1,4 @@
-"""What a rewind or a rebuild discards is kept; a rebuild replaces data only by a clone that is whole."""
+"""WAL that a rewind or rebuild discards is kept; a rebuild replaces the data only with a complete clone."""
 
 import json
 import re
@@ -32,17 +32,17 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     assert not left
 
 
-def silent(event: str, node: str) -> None:
-    """A rejoin's and a failover's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
 def salvaged(cluster: Cluster) -> dict[str, Path]:
-    """What was brought home so far."""
+    """The directories in .haop/salvage, by name."""
     return {path.name: path for path in (cluster.project.state / "salvage").glob("*")}
 
 
-def write_alone(cluster: Cluster, secret: str) -> tuple[str, str]:
-    """Rows that only the old primary has, and a failover; old and new."""
+def diverge_and_fail_over(cluster: Cluster, secret: str) -> tuple[str, str]:
+    """Write rows that only the primary has, then fail over; return the old and the new primary."""
     old, new = support.primary_of(cluster), support.standby_of(cluster)
     support.cut_stream(cluster, new)
     support.sql(cluster, old, f"CREATE TABLE alone AS SELECT '{secret}' AS secret")
@@ -51,13 +51,13 @@ def write_alone(cluster: Cluster, secret: str) -> tuple[str, str]:
     return old, new
 
 
-def marked(cluster: Cluster, node: str, word: str) -> None:
-    """What an interrupted rewind, or a fence, leaves beside the data."""
+def write_fence_marker(cluster: Cluster, node: str, word: str) -> None:
+    """Write the marker that a fence or an interrupted rewind leaves next to the data directory."""
     support.by_hand(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')
 
 
-def starts_by_itself(cluster: Cluster, node: str) -> bool:
-    """Whether the engine would start it again, where there is an engine."""
+def restarts_automatically(cluster: Cluster, node: str) -> bool:
+    """Whether Docker would restart the node; always true for the local runtime."""
     if cluster.project.spec.runtime == "local":
         return True
     found = support.containers(cluster).stack.containers.inspect(node)
@@ -66,7 +66,7 @@ def starts_by_itself(cluster: Cluster, node: str) -> bool:
 
 
 def lose_slot(cluster: Cluster, standby: str) -> None:
-    """The stopped standby's WAL is gone from the primary."""
+    """Stop the standby and make the primary invalidate its slot."""
     primary = support.primary_of(cluster)
     limits = {"max_slot_wal_keep_size": "'1MB'", "wal_keep_size": "0"}
     for setting, value in limits.items():
@@ -84,18 +84,18 @@ def lose_slot(cluster: Cluster, standby: str) -> None:
     wait_until(lambda: support.sql(cluster, primary, lost), deadline=20, waiting_for="the slot to be lost")
 
 
-def test_the_wal_that_a_rewind_discards_is_kept_and_can_be_read(shop: Cluster) -> None:
+def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     before = salvaged(shop)
-    old, _ = write_alone(shop, "only-the-old-primary-knows-this")
-    told = rejoin.execute(shop, old, silent)
-    assert told.startswith("rewind: diverged at 0/")
+    old, _ = diverge_and_fail_over(shop, "only-the-old-primary-knows-this")
+    summary = rejoin.execute(shop, old, ignore_event)
+    assert summary.startswith("rewind: diverged at 0/")
     (name,) = salvaged(shop).keys() - before.keys()
     folder = salvaged(shop)[name]
-    assert f"is kept in .haop/salvage/{name}" in told
-    assert re.search(r"; total size of \.haop/salvage: \d+ MB$", told)
+    assert f"is kept in .haop/salvage/{name}" in summary
+    assert re.search(r"; total size of \.haop/salvage: \d+ MB$", summary)
     meta = json.loads((folder / "meta.json").read_text())
     assert meta["node"] == old
-    assert (meta["from_lsn"], meta["bytes"] % 2**24) == (told.split()[3].rstrip(";"), 0)
+    assert (meta["from_lsn"], meta["bytes"] % 2**24) == (summary.split()[3].rstrip(";"), 0)
     segments = b"".join(path.read_bytes() for path in sorted(folder.glob("0*")))
     assert b"only-the-old-primary-knows-this" in segments
     assert folder.stat().st_mode & 0o777 == folder.parent.stat().st_mode & 0o777 == 0o700
@@ -111,8 +111,8 @@ def test_the_wal_that_a_rewind_discards_is_kept_and_can_be_read(shop: Cluster) -
 
 
 @pytest.mark.core
-@only_local  # the command line and the engine know of no runtime here
-def test_a_standby_whose_slot_is_lost_is_told_to_be_rebuilt_and_is(shop: Cluster, haop: Haop) -> None:
+@only_local  # the CLI and the engine do not depend on the runtime here
+def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     where = str(shop.project.root)
     lose_slot(shop, standby)
@@ -120,7 +120,7 @@ def test_a_standby_whose_slot_is_lost_is_told_to_be_rebuilt_and_is(shop: Cluster
     assert refused.code == 2
     assert f"haop rebuild {standby}" in refused.err
     assert haop("-C", where, "rebuild", primary, "--yes").code == 2
-    assert haop("-C", where, "rebuild", standby).code == 2  # there is nobody to ask
+    assert haop("-C", where, "rebuild", standby).code == 2  # no terminal to confirm on
     planned = haop("-C", where, "rebuild", standby, "--dry-run")
     assert planned.out.startswith(f"plan: clone {primary} to {standby}")
     assert shop.runtime.state(standby).state is State.STOPPED
@@ -133,23 +133,21 @@ def test_a_standby_whose_slot_is_lost_is_told_to_be_rebuilt_and_is(shop: Cluster
     assert (event.outcome, event.node) == ("done", standby)
 
 
-@only_local  # a server's own figures, whatever runs it
-def test_a_rebuild_says_how_far_it_is_by_the_servers_own_estimate(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@only_local  # the server reports the figures, whatever the runtime
+def test_rebuild_reports_progress_of_base_backup(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     fill = "CREATE UNLOGGED TABLE not_cloned AS SELECT repeat('x', 1000) FROM generate_series(1, 100000)"
     support.sql(shop, primary, fill)  # 110 MB that no base backup has
-    told: list[str] = []
+    reports: list[str] = []
     monkeypatch.setattr(rebuilding, "_REPORT_SECONDS", 0.0)
-    rebuilding.Rebuild(support.streaming(shop), standby).run(silent, told.append)
+    rebuilding.Rebuild(support.streaming(shop), standby).run(ignore_event, reports.append)
     support.sql(shop, primary, "DROP TABLE not_cloned")
-    counts = [[int(word) for word in re.findall(r"\d+", line)] for line in told]
+    counts = [[int(word) for word in re.findall(r"\d+", line)] for line in reports]
     assert counts
-    assert all(done <= total < 100 for done, total in counts), told
+    assert all(done <= total < 100 for done, total in counts), reports
 
 
-def test_a_rebuild_that_fails_leaves_the_data_and_the_node_as_they_were(shop: Cluster) -> None:
+def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
     support.by_hand(shop, standby, 'touch "$PGDATA/as-it-was"')
@@ -160,46 +158,46 @@ def test_a_rebuild_that_fails_leaves_the_data_and_the_node_as_they_were(shop: Cl
     assert failed.value.hint == f"fix the cause, then run: haop rebuild {standby}"
     support.sql(shop, primary, f"ALTER ROLE {role} REPLICATION")
     assert not support.streaming(shop).data.rebuilding(standby)
-    assert starts_by_itself(shop, standby)
+    assert restarts_automatically(shop, standby)
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for="the old data to follow")
     assert support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
     assert rebuild.execute(shop, standby, Quiet()).startswith("rebuild: ")
     assert not support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
-    assert starts_by_itself(shop, standby)
+    assert restarts_automatically(shop, standby)
 
 
-@only_local  # the node script's work, and files are put in its way
-def test_what_an_interrupted_rewind_left_is_rebuilt_and_a_former_primary_keeps_its_wal(shop: Cluster) -> None:
+@only_local  # tests the node script with planted files
+def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Cluster) -> None:
     before = salvaged(shop)
-    old, new = write_alone(shop, "only-the-rebuilt-node-knew-this")
-    marked(shop, old, "rewinding")
+    old, new = diverge_and_fail_over(shop, "only-the-rebuilt-node-knew-this")
+    write_fence_marker(shop, old, "rewinding")
     with pytest.raises(HaopError, match="interrupted pg_rewind") as refused:
-        rejoin.execute(shop, old, silent)
+        rejoin.execute(shop, old, ignore_event)
     assert refused.value.hint == f"clone it again: haop rebuild {old}"
     shop.runtime.stop(new)
     with pytest.raises(NoPrimary):
         rebuild.plan(shop, old)
-    assert up_primary(shop, new)
-    marked(shop, old, "fenced")
-    told = rebuild.execute(shop, old, Quiet())
+    assert start_primary(shop, new)
+    write_fence_marker(shop, old, "fenced")
+    summary = rebuild.execute(shop, old, Quiet())
     (name,) = salvaged(shop).keys() - before.keys()
-    assert name in told
+    assert name in summary
     assert any(b"only-the-rebuilt-node-knew-this" in path.read_bytes() for path in salvaged(shop)[name].glob("0*"))
     shop.runtime.stop(old)
-    marked(shop, old, "rewinding")
+    write_fence_marker(shop, old, "rewinding")
     support.by_hand(shop, old, 'rm "$PGDATA/global/pg_control"')
     rebuild.execute(shop, old, Quiet())
     assert shop.engine.observe().streams(old)
 
 
-def up_primary(cluster: Cluster, node: str) -> bool:
+def start_primary(cluster: Cluster, node: str) -> bool:
     """Start a node that was stopped as the primary."""
     cluster.runtime.start(cluster.engine.services()[node])
     wait_until(lambda: cluster.engine.observe().primary, deadline=30, waiting_for=f"{node} to accept writes")
     return True
 
 
-def test_haop_killed_in_the_middle_of_a_rebuild_and_the_node_with_it_leaves_what_up_completes(shop: Cluster) -> None:
+def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
     argv = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "rebuild", standby, "--yes")
@@ -229,7 +227,7 @@ RENAMES = {
 }
 
 
-@only_local  # the node script's work, and its files are moved by hand
+@only_local  # tests the node script with files moved by hand
 def test_a_rebuild_interrupted_at_its_renames_is_completed_by_the_next_start(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     for state, (script, decision) in RENAMES.items():
@@ -238,5 +236,5 @@ def test_a_rebuild_interrupted_at_its_renames_is_completed_by_the_next_start(sho
         shop.runtime.start(shop.engine.services()[standby])
         wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for=f"{standby} to stream")
         assert support.streaming(shop).last_decision(standby).startswith(decision), state
-        beside = support.by_hand(shop, standby, 'cd "$(dirname "$PGDATA")"; ls')
-        assert not {"data.clone", "data.replaced", "data.fence"} & set(beside.split()), state
+        siblings = support.by_hand(shop, standby, 'cd "$(dirname "$PGDATA")"; ls')
+        assert not {"data.clone", "data.replaced", "data.fence"} & set(siblings.split()), state

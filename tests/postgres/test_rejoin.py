@@ -1,4 +1,4 @@
-"""Fenced nodes come back as standbys: former primaries by following or by rewind, plain standbys by following."""
+"""Fenced nodes rejoin as standbys: a former primary with or without pg_rewind, a standby without."""
 
 import re
 from collections.abc import Iterator
@@ -27,12 +27,12 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     assert up(shared, Quiet()).health is Health.HEALTHY
 
 
-def silent(event: str, node: str) -> None:
-    """A rejoin's and a failover's events."""
+def ignore_event(event: str, node: str) -> None:
+    pass
 
 
-def replayed(cluster: Cluster, standby: str, table: str) -> None:
-    """What is written on the primary now arrives on the standby."""
+def assert_replicates(cluster: Cluster, standby: str, table: str) -> None:
+    """Assert that a new table on the primary reaches the standby."""
     support.sql(cluster, support.primary_of(cluster), f"CREATE TABLE {table} AS SELECT generate_series(1, 1000) AS n")
     there = f"SELECT 1 FROM pg_class WHERE relname = '{table}'"
     wait_until(lambda: support.sql(cluster, standby, there), deadline=20, waiting_for=f"{standby} to replay {table}")
@@ -40,8 +40,8 @@ def replayed(cluster: Cluster, standby: str, table: str) -> None:
     support.sql(cluster, support.primary_of(cluster), f"DROP TABLE {table}")
 
 
-def refuses_to_start(cluster: Cluster, node: str) -> None:
-    """Whoever starts a fenced node, its script ends it again, and says why."""
+def assert_refuses_to_start(cluster: Cluster, node: str) -> None:
+    """However a fenced node is started, its script exits and logs the reason."""
     assert cluster.runtime.state(node).fenced
     cluster.runtime.start(cluster.engine.services()[node])
     wait_until(
@@ -52,19 +52,19 @@ def refuses_to_start(cluster: Cluster, node: str) -> None:
     assert node not in {found.name for found in cluster.engine.observe().reachable}
 
 
-def test_a_fenced_standby_comes_back_by_following(shop: Cluster) -> None:
+def test_fenced_standby_rejoins_without_rewind(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
-    refuses_to_start(shop, standby)
-    shop.engine.rejoin(standby).run(UNSEEN, silent)
+    assert_refuses_to_start(shop, standby)
+    shop.engine.rejoin(standby).run(UNSEEN, ignore_event)
     assert support.streaming(shop).last_decision(standby).startswith(f"follow: {primary} on timeline ")
     assert not shop.runtime.state(standby).fenced
     assert shop.engine.observe().streams(standby)
-    replayed(shop, standby, "after_the_fence")
+    assert_replicates(shop, standby, "after_the_fence")
 
 
 def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
-    """A failover without salvage: the old primary has a table that nobody else has; both names."""
+    """Fail over without salvage, so that only the old primary has a table; return the old and the new primary."""
     old, new = support.primary_of(cluster), support.standby_of(cluster)
     support.cut_stream(cluster, new)
     support.sql(cluster, old, "CREATE TABLE lost AS SELECT 1")
@@ -73,15 +73,15 @@ def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
     return old, new
 
 
-def test_where_only_a_rebuild_helps_everybody_says_so_and_the_data_stay_whole(shop: Cluster) -> None:
-    """What keeps pg_rewind from its work is found out before it changes anything."""
+def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None:
+    """The obstacle to pg_rewind is detected before pg_rewind changes anything."""
     old, new = diverged_and_fenced(shop)
     grant = "EXECUTE ON FUNCTION pg_read_binary_file(text, bigint, bigint, boolean)"
     role = support.sql(shop, new, "SELECT rolname FROM pg_roles WHERE rolname LIKE '%rewind%'")[0][0]
     support.sql(shop, new, f"REVOKE {grant} FROM {role}")
     with pytest.raises(HaopError) as refusal:
-        rejoin.execute(shop, old, silent)
-    # Docker may have the last line of its log, with the same advice, only a moment later.
+        rejoin.execute(shop, old, ignore_event)
+    # Docker may deliver the last log line, which has the same advice, slightly later.
     assert f"haop rebuild {old}" in (refusal.value.hint or "")
     found = next(f for f in status.observe(shop).findings if f.node == old and f.code == "fenced")
     assert f"haop rebuild {old}" in (found.hint or "")
@@ -102,69 +102,69 @@ def test_where_only_a_rebuild_helps_everybody_says_so_and_the_data_stay_whole(sh
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
-def test_a_standby_that_crashed_while_it_streamed_and_was_fenced_comes_back_by_following(shop: Cluster) -> None:
+def test_crashed_and_fenced_standby_rejoins_without_rewind(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE busy AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
     shop.runtime.kill(standby)
     support.streaming(shop).data.fence(standby)
     support.sql(shop, primary, "DELETE FROM busy")
-    shop.engine.rejoin(standby).run(UNSEEN, silent)
+    shop.engine.rejoin(standby).run(UNSEEN, ignore_event)
     assert support.streaming(shop).last_decision(standby).startswith(f"follow: {primary} on timeline ")
     assert shop.engine.observe().streams(standby)
-    replayed(shop, standby, "after_the_crash")
+    assert_replicates(shop, standby, "after_the_crash")
     assert support.sql(shop, standby, "SELECT count(*) FROM busy") == [(0,)]
     support.sql(shop, primary, "DROP TABLE busy")
 
 
-def test_a_standby_that_was_only_pointed_to_the_primary_tells_no_decision_of_before(shop: Cluster) -> None:
+def test_repointed_standby_does_not_report_stale_decision(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     ((followed,),) = support.sql(shop, standby, "SHOW primary_conninfo")
     nowhere = re.sub(r"port=\d+", "port=1", str(followed)).replace("'", "''")
     support.sql(shop, standby, f"ALTER SYSTEM SET primary_conninfo = '{nowhere}'")
     support.sql(shop, standby, "SELECT pg_reload_conf()")
     wait_until(lambda: not shop.engine.observe().streams(standby), deadline=20, waiting_for="the stream to end")
-    assert rejoin.execute(shop, standby, silent) == "follows the primary; no restart was needed"
+    assert rejoin.execute(shop, standby, ignore_event) == "follows the primary; no restart was needed"
     assert support.streaming(shop).last_decision(standby) != "follows the primary; no restart was needed"
 
 
-def test_up_brings_a_fenced_standby_back(shop: Cluster) -> None:
+def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
     assert up(shop, Quiet()).health is Health.HEALTHY
     assert support.streaming(shop).last_decision(standby).startswith("follow: ")
-    replayed(shop, standby, "after_up")
+    assert_replicates(shop, standby, "after_up")
 
 
 @pytest.mark.core("local", "compose")
-def test_a_former_primary_refuses_until_rejoin_and_loses_what_only_it_had(shop: Cluster) -> None:
+def test_fenced_primary_rejoins_by_rewind_and_loses_diverged_rows(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     support.sql(shop, old, "CREATE TABLE lost AS SELECT 1")
     shop.runtime.kill(old)
     assert support.promote_without_salvage(shop).node == new
-    refuses_to_start(shop, old)
-    assert rejoin.execute(shop, old, silent).startswith("rewind: diverged at 0/")
+    assert_refuses_to_start(shop, old)
+    assert rejoin.execute(shop, old, ignore_event).startswith("rewind: diverged at 0/")
     assert support.sql(shop, old, "SELECT to_regclass('lost')") == [(None,)]
     support.await_health(shop)
-    replayed(shop, old, "after_the_rewind")
+    assert_replicates(shop, old, "after_the_rewind")
 
 
-def test_what_a_primary_has_only_in_memory_yet_is_not_lost(shop: Cluster) -> None:
-    """A rewound node needs it to become consistent: an idle session's transaction, of less than a page."""
+def test_rejoin_works_with_unflushed_wal_on_primary(shop: Cluster) -> None:
+    """The rewound node needs that WAL to reach consistency: an open transaction has written less than a page."""
     old, new = diverged_and_fenced(shop)
     support.sql(shop, new, "CREATE TABLE open (id int)")
     with support.connect(shop, new, shop.accounts.admin) as session:
         session.execute("BEGIN")
         session.execute("INSERT INTO open VALUES (1)")
         assert session.execute("SELECT pg_current_wal_insert_lsn() > pg_current_wal_lsn()").fetchone() == (True,)
-        rejoin.execute(shop, old, silent)
+        rejoin.execute(shop, old, ignore_event)
     assert shop.engine.observe().streams(old)
     support.sql(shop, new, "DROP TABLE open")
 
 
-@only_local  # a container's script ignores signals meanwhile: `docker stop` waits by itself
-def test_a_stop_in_the_middle_of_a_rewind_waits_for_its_end(shop: Cluster, folder: Path) -> None:
-    """What `haop restart` and `down` do: a rewind that is ended leaves data that only a clone replaces."""
+@only_local  # in a container the script ignores signals during a rewind, and `docker stop` waits
+def test_stop_waits_for_running_rewind(shop: Cluster, folder: Path) -> None:
+    """`haop restart` and `down` stop nodes this way: an interrupted rewind would need a rebuild."""
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     support.sql(shop, old, "CREATE TABLE lost AS SELECT 1")
@@ -184,7 +184,7 @@ def test_a_stop_in_the_middle_of_a_rewind_waits_for_its_end(shop: Cluster, folde
 
 
 def slow_rewind(bindir: Path, folder: Path) -> Path:
-    """The same programs, of which one takes a second longer."""
+    """A directory with the same binaries, in which pg_rewind takes a second longer."""
     slow = folder / "bin"
     slow.mkdir()
     for program in bindir.iterdir():
@@ -195,11 +195,11 @@ def slow_rewind(bindir: Path, folder: Path) -> Path:
     return slow
 
 
-def test_up_starts_the_primary_while_a_former_one_waits_for_it(shop: Cluster) -> None:
-    """An engine starts that one again and again: it runs, and will never be the primary that `up` could wait for."""
+def test_up_starts_primary_while_former_primary_waits_to_rejoin(shop: Cluster) -> None:
+    """Docker keeps restarting the former primary: it is running, but `up` must not wait for it to accept writes."""
     old = support.primary_of(shop)
     shop.runtime.kill(old)
-    new = failover.execute(shop, None, silent).node
+    new = failover.execute(shop, None, ignore_event).node
     shop.runtime.kill(new)
     support.streaming(shop).data.readmit(old)
     shop.runtime.start(shop.engine.services()[old])
@@ -208,44 +208,44 @@ def test_up_starts_the_primary_while_a_former_one_waits_for_it(shop: Cluster) ->
     assert support.primary_of(shop) == new
 
 
-def test_a_former_primary_that_stopped_cleanly_has_nothing_to_rewind(shop: Cluster) -> None:
+def test_cleanly_stopped_primary_rejoins_without_rewind(shop: Cluster) -> None:
     old = support.primary_of(shop)
     shop.runtime.stop(old)
-    new, last = failover.execute(shop, None, silent).node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
+    new, last = failover.execute(shop, None, ignore_event).node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
     support.sql(shop, new, "CHECKPOINT")
     before = support.sql(shop, new, last)
-    assert "nothing to rewind" in rejoin.execute(shop, old, silent)
+    assert "nothing to rewind" in rejoin.execute(shop, old, ignore_event)
     assert support.sql(shop, new, last) == before, "a checkpoint of a large database takes minutes"
-    replayed(shop, old, "after_following")
+    assert_replicates(shop, old, "after_following")
 
 
-def test_a_crashed_primary_is_rewound_although_the_new_one_has_all_its_wal(shop: Cluster) -> None:
-    """A statement may write a new file before its WAL. The new primary then gives the same name to another table."""
+def test_crashed_primary_is_rewound_even_without_divergence(shop: Cluster) -> None:
+    """A statement may create a file before its WAL is written. The new primary may reuse the name for another table."""
     old = support.primary_of(shop)
     support.sql(shop, old, "CHECKPOINT")
     shop.runtime.kill(old)
-    done = failover.execute(shop, None, silent)
+    done = failover.execute(shop, None, ignore_event)
     assert done.complete
     support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
     ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
     support.by_hand(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
-    rejoin.execute(shop, old, silent)
-    replayed(shop, old, "after_the_crash")
+    rejoin.execute(shop, old, ignore_event)
+    assert_replicates(shop, old, "after_the_crash")
     assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]
     support.sql(shop, done.node, "DROP TABLE fresh")
 
 
-def test_a_former_primary_whose_shutdown_nobody_has_received_is_rewound(shop: Cluster) -> None:
+def test_primary_with_unreplicated_shutdown_checkpoint_is_rewound(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.cut_stream(shop, support.standby_of(shop))
     shop.runtime.stop(old)
     support.promote_without_salvage(shop)
-    assert "rewind: diverged at" in rejoin.execute(shop, old, silent)
-    replayed(shop, old, "after_the_rewind")
+    assert "rewind: diverged at" in rejoin.execute(shop, old, ignore_event)
+    assert_replicates(shop, old, "after_the_rewind")
 
 
-def test_a_former_primary_that_comes_back_unfenced_becomes_a_standby_by_itself(shop: Cluster) -> None:
-    """Its container or its process is simply started again, by whoever it may be, with no haop around."""
+def test_unfenced_former_primary_rejoins_without_haop(shop: Cluster) -> None:
+    """Its container or process is simply restarted, and no haop command is involved."""
     old, new = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(old)
     support.sql(shop, new, "SELECT pg_promote()")
@@ -259,4 +259,4 @@ def test_a_former_primary_that_comes_back_unfenced_becomes_a_standby_by_itself(s
     wait_until(streams, deadline=30, waiting_for=f"{old} to stream")
     assert support.streaming(shop).last_decision(old).startswith(("follow: ", "rewind: "))
     assert support.primary_of(shop) == new
-    replayed(shop, old, "after_coming_back")
+    assert_replicates(shop, old, "after_coming_back")

@@ -9,14 +9,14 @@ from tests.conftest import only_local
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
 
-def ignore(*_):
+def ignore_event(*_):
     pass
 
 
 def fail_over_under_load(shop):
     write_under_load(shop, "db1", "db2")
     shop.runtime.kill("db1")
-    failover.execute(shop, None, ignore)
+    failover.execute(shop, None, ignore_event)
     write_segments(shop, "db2", 1)
 
 
@@ -24,20 +24,20 @@ def fail_over_under_load(shop):
 def test_a_primary_killed_under_load_is_rewound(runtime, folder):
     with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
         fail_over_under_load(shop)
-        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
         assert support.by_hand(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
 
 
 @only_local  # the node script is the same in a container
 def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, folder):
-    """Empty files stand for them: pg_rewind lists them, truncates its own, and fetches nothing."""
+    """Empty files simulate them: pg_rewind lists them, truncates its own copies, and fetches nothing."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
         support.sql(shop, "db2", "SELECT pg_create_physical_replication_slot('holds_all', true)")
         fail_over_under_load(shop)
         support.sql(shop, "db2", "CHECKPOINT")
         support.by_hand(shop, "db2", 'truncate --size=0 "$PGDATA"/pg_wal/00000001????????????????')
-        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
 
 
@@ -52,8 +52,8 @@ def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
         disks.fill(shop, "db1")
         support.by_hand(shop, "db1", 'truncate --size=-64K "$PGDATA.filler"')  # for the fence marker and the log
         with pytest.raises(HaopError, match="No space left on device"):
-            rejoin.execute(shop, "db1", ignore)
+            rejoin.execute(shop, "db1", ignore_event)
         assert not shop.runtime.state("db1").needs_rebuild
         disks.clear(shop, "db1")
-        assert rejoin.execute(shop, "db1", ignore).startswith("rewind: diverged at ")
+        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)

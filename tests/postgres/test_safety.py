@@ -1,6 +1,6 @@
-"""Where a tired operator, a killed haop or a half-dead node could lose rows, end with two primaries, or in a dead end.
+"""An operator's mistake, a killed haop or a hung node must not cause lost rows, two primaries or a stuck cluster.
 
-On processes: what is decided here the runtime does not know.
+Local only: these decisions do not depend on the runtime.
 """
 
 import re
@@ -34,13 +34,13 @@ def shared() -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(shared: Cluster) -> Iterator[Cluster]:
-    """Three nodes with sync: healthy before, healthy afterwards."""
+    """Three nodes with synchronous replication, healthy before and after each test."""
     yield shared
     assert up(shared, Quiet()).health is Health.HEALTHY
     assert intent.read(shared.project) is None
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
@@ -50,26 +50,26 @@ def roles(cluster: Cluster) -> tuple[str, list[str]]:
     return found.primary.name, [node.name for node in found.standbys]
 
 
-def asked_to_confirm(cluster: Cluster) -> str:
+def sync_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
-def test_sync_stays_sync_where_no_standby_streams(shop: Cluster) -> None:
+def test_sync_standby_names_are_kept_without_streaming_standby(shop: Cluster) -> None:
     _, standbys = roles(shop)
     for name in standbys:
         shop.runtime.pause(name)
     try:
-        before = asked_to_confirm(shop)
+        before = sync_standby_names(shop)
         assert before.startswith("ANY 1 (")
         shop.engine.await_streaming(frozenset(), 5)
-        assert asked_to_confirm(shop) == before
+        assert sync_standby_names(shop) == before
     finally:
         for name in standbys:
             shop.runtime.resume(name)
 
 
-def test_a_failover_looks_again_once_the_primary_is_fenced(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Haop does not reach the primary, which goes on: until it is fenced, another gets what the chosen one lacks."""
+def test_failover_chooses_candidate_again_after_fencing(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The primary is unreachable but alive: until it is fenced, another standby can overtake the candidate."""
     old, standbys = roles(shop)
     support.sql(shop, old, "CREATE TABLE confirmed (id int)")
     shop.runtime.pause(old)
@@ -84,15 +84,15 @@ def test_a_failover_looks_again_once_the_primary_is_fenced(shop: Cluster, monkey
         fence(name)
 
     monkeypatch.setattr(support.streaming(shop).data, "fence", late)
-    done = shop.engine.failover(None).run(UNSEEN, quiet)
+    done = shop.engine.failover(None).run(UNSEEN, ignore_event)
     monkeypatch.undo()
     assert done.node == other
     assert support.sql(shop, other, "SELECT count(*) FROM confirmed") == [(1000,)]
 
 
 @pytest.mark.core
-def test_sync_does_not_promote_while_a_standby_that_may_have_more_is_mute(shop: Cluster) -> None:
-    """Unless salvage makes the other whole: what the dead primary has is all that anybody can have."""
+def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) -> None:
+    """Unless salvage succeeds: no standby can have more WAL than the dead primary."""
     old, (first, second) = roles(shop)
     shop.runtime.pause(second)
     shop.runtime.kill(old)
@@ -103,73 +103,73 @@ def test_sync_does_not_promote_while_a_standby_that_may_have_more_is_mute(shop: 
         assert Failover(engine, first, policy).plan.node == first, "an operator may decide"
         support.by_hand(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
         with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {second} does not answer"):
-            failover.execute(shop, None, quiet)
+            failover.execute(shop, None, ignore_event)
         assert shop.engine.observe().primaries == ()
         support.by_hand(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
-        assert failover.execute(shop, None, quiet).node == first
+        assert failover.execute(shop, None, ignore_event).node == first
     finally:
         shop.runtime.resume(second)
 
 
-def test_a_standby_that_was_away_during_a_failover_follows_after_up(shop: Cluster) -> None:
+def test_up_repoints_standby_that_missed_failover(shop: Cluster) -> None:
     old, (first, second) = roles(shop)
     shop.runtime.pause(second)
     shop.runtime.kill(old)
-    failover.execute(shop, first, quiet)
+    failover.execute(shop, first, ignore_event)
     shop.runtime.resume(second)
     assert up(shop, Quiet()).health is Health.HEALTHY
     assert shop.engine.observe().streams(second)
 
 
-def test_rejoin_points_a_standby_that_follows_nobody(shop: Cluster) -> None:
+def test_rejoin_repoints_standby_without_upstream(shop: Cluster) -> None:
     _, (first, _second) = roles(shop)
     support.cut_stream(shop, first)
-    rejoin.execute(shop, first, quiet)
+    rejoin.execute(shop, first, ignore_event)
     assert shop.engine.observe().streams(first)
 
 
-def test_a_fenced_primary_and_stopped_standbys_are_no_dead_end(shop: Cluster) -> None:
+def test_failover_works_with_fenced_primary_and_stopped_standbys(shop: Cluster) -> None:
     old, standbys = roles(shop)
     support.streaming(shop).data.fence(old)
     for name in standbys:
         shop.runtime.stop(name)
-    with pytest.raises(NoPrimary, match="no primary: every former primary is fenced") as told:
+    with pytest.raises(NoPrimary, match="no primary: every former primary is fenced") as raised:
         up(shop, Quiet())
-    assert "haop failover" in (told.value.hint or "")
-    done = failover.execute(shop, failover.plan(shop, None).node, quiet)
+    assert "haop failover" in (raised.value.hint or "")
+    done = failover.execute(shop, failover.plan(shop, None).node, ignore_event)
     assert done.node in standbys
 
 
-def test_a_record_that_an_operator_has_overtaken_does_not_stop_up(shop: Cluster) -> None:
+def test_stale_intent_record_does_not_block_up(shop: Cluster) -> None:
     old, _ = roles(shop)
     intent.begin(shop.project, "drill failover kill", old)
     shop.runtime.kill(old)
-    new = failover.execute(shop, failover.plan(shop, None).node, quiet).node
+    new = failover.execute(shop, failover.plan(shop, None).node, ignore_event).node
     down(shop, Quiet(), volumes=False, say=print)
     assert up(shop, Quiet()).health is Health.HEALTHY
     assert support.primary_of(shop) == new
 
 
-def test_a_switchover_that_fails_before_it_begins_leaves_the_primary_alone(shop: Cluster) -> None:
+def test_early_switchover_failure_spares_primary(shop: Cluster) -> None:
     plan = switchover.plan(shop, None)
     switch = support.streaming(shop).switchover(plan.new)
     assert switch.plan == plan
     before = shop.engine.observe().primary
     shop.runtime.pause(plan.new)
     try:
-        with pytest.raises(HaopError, match=f"switchover to {plan.new} failed") as told:
+        with pytest.raises(HaopError, match=f"switchover to {plan.new} failed") as raised:
             switch.hand_over()
     finally:
         shop.runtime.resume(plan.new)
     after = shop.engine.observe().primary
-    assert told.value.hint == "nothing was changed; haop status"
+    assert raised.value.hint == "nothing was changed; haop status"
     assert before
     assert after
     assert (after.name, after.server.started_at) == (before.name, before.server.started_at)
 
 
-def test_a_node_that_may_be_reinstated_is_fenced_again_before_another_is_promoted(shop: Cluster) -> None:
-    """Haop was killed after it had let the old primary start again, and before it started it."""
+def test_reinstated_node_is_fenced_again_before_promotion(shop: Cluster) -> None:
+    """haop was killed after it had lifted the old primary's fence, and before it started that node."""
     old, _ = roles(shop)
     support.streaming(shop).data.fence(old)
     support.streaming(shop).data.reinstate(old)
@@ -177,8 +177,8 @@ def test_a_node_that_may_be_reinstated_is_fenced_again_before_another_is_promote
     assert failover.plan(shop, None).fence == (old,)
 
 
-def test_a_primary_that_alone_has_a_raised_setting_blocks_nobody(shop: Cluster) -> None:
-    """The engine has restarted the primary with what haop.toml asks for, and the standbys wait for their restart."""
+def test_up_converges_when_only_primary_has_raised_setting(shop: Cluster) -> None:
+    """Docker has restarted the primary with the new value from haop.toml; the standbys still need their restart."""
     old, standbys = roles(shop)
     config = shop.project.root / "haop.toml"
     kept = config.read_text()
@@ -203,7 +203,7 @@ def test_a_primary_that_alone_has_a_raised_setting_blocks_nobody(shop: Cluster) 
         assert up(shop, Quiet(), lambda _: True).health is Health.HEALTHY
 
 
-def test_the_primary_is_asked_for_before_it_is_restarted_even_where_it_hangs(shop: Cluster) -> None:
+def test_hung_primary_still_counts_as_primary_for_restart(shop: Cluster) -> None:
     old, _ = roles(shop)
     shop.runtime.pause(old)
     try:

@@ -1,4 +1,4 @@
-"""What a dead primary has and no standby received is replayed before a standby is promoted; what cannot be is told."""
+"""Salvage: WAL that only the dead primary has is replayed before the promotion; missing WAL is reported."""
 
 import json
 import re
@@ -30,18 +30,18 @@ from tests import support
 from tests.conftest import Haop, require
 
 ROWS = 5000
-# A disk of which nobody can say what timeline it is of.
+# Hide and restore the files from which a node's timeline can be read.
 HIDE = 'mkdir "$PGDATA.away"; mv "$PGDATA/pg_wal" "$PGDATA/global/pg_control" "$PGDATA.away"'
 SHOW = 'mv "$PGDATA.away/pg_wal" "$PGDATA"; mv "$PGDATA.away/pg_control" "$PGDATA/global"; rmdir "$PGDATA.away"'
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
 @pytest.fixture(scope="module")
 def shared(runtime: str) -> Iterator[Cluster]:
-    # A path that a shell, initdb's too, and PostgreSQL's own replacement of % would take for something else.
+    # A path with characters that are special to a shell (initdb runs one) and to PostgreSQL's % substitution.
     copied = runtime == "local" and support.needs_a_copy(support.available()[-1])
     name = "it's 100%p" if copied else "it's 100%p, $HOME"
     with support.folder() as folder, support.running(support.make_project(folder / name, runtime=runtime)) as cluster:
@@ -52,20 +52,20 @@ def shared(runtime: str) -> Iterator[Cluster]:
 def shop(shared: Cluster) -> Iterator[Cluster]:
     """A pair: healthy before, healthy afterwards."""
     yield shared
-    bring_back(shared)
+    rejoin_all(shared)
 
 
-def bring_back(cluster: Cluster) -> None:
+def rejoin_all(cluster: Cluster) -> None:
     found = cluster.engine.observe()
     assert found.primary
     for node in found.nodes:
         if node.name != found.primary.name and not found.streams(node.name):
-            rejoin.execute(cluster, node.name, quiet)
+            rejoin.execute(cluster, node.name, ignore_event)
     support.await_health(cluster)
 
 
 def diverge(cluster: Cluster, *, rows: int = ROWS, wal_mb: int = 0) -> tuple[str, str]:
-    """The standby receives no more; rows are acknowledged by the primary alone, and then it is killed."""
+    """Cut replication, commit rows on the primary only, and kill it; return the primary and the standby."""
     old, standby = support.primary_of(cluster), support.standby_of(cluster)
     support.sql(cluster, old, "DROP TABLE IF EXISTS paid")
     support.sql(cluster, old, "CREATE TABLE paid (id int, body text)")
@@ -87,7 +87,7 @@ def _flushed(cluster: Cluster, name: str) -> tuple[Lsn, Sequence[Reachable]]:
         return replication.flushed(connection), cluster.engine.observe().standbys
 
 
-def paid(cluster: Cluster, node: str) -> tuple[object, ...]:
+def row_counts(cluster: Cluster, node: str) -> tuple[object, ...]:
     return support.sql(cluster, node, "SELECT count(*), count(DISTINCT id) FROM paid")[0]
 
 
@@ -99,58 +99,58 @@ def log(cluster: Cluster, node: str) -> str:
     return "\n".join(line.message for line in cluster.runtime.logs([node], follow=False, since=None))
 
 
-def lent(cluster: Cluster, node: str) -> str:
+def salvage_directory(cluster: Cluster, node: str) -> str:
     return support.by_hand(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
 
 
 @pytest.mark.core
 @pytest.mark.parametrize("wal_mb", [0, 60], ids=["one-segment", "several-segments"])
-def test_every_row_that_only_the_dead_primary_had_is_there(shop: Cluster, wal_mb: int) -> None:
+def test_salvage_recovers_all_unreplicated_rows(shop: Cluster, wal_mb: int) -> None:
     old, standby = diverge(shop, wal_mb=wal_mb)
-    told: list[str] = []
-    done = failover.execute(shop, None, lambda event, _: told.append(event))
+    events: list[str] = []
+    done = failover.execute(shop, None, lambda event, _: events.append(event))
     assert done.node == standby
-    assert paid(shop, standby) == (ROWS + 1, ROWS + 1)
+    assert row_counts(shop, standby) == (ROWS + 1, ROWS + 1)
     (found,) = done.salvaged
     assert found.complete
     assert found.bytes > max(ROWS * 30, wal_mb * 2**20)
     assert found.node == old
-    assert told[:4] == ["fenced", "salvaged", "promoting", "promoted"]
+    assert events[:4] == ["fenced", "salvaged", "promoting", "promoted"]
     assert restore_command(shop, standby) == ""
-    assert lent(shop, standby) == ""
+    assert salvage_directory(shop, standby) == ""
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert found.summary in (event.detail or "")
-    bring_back(shop)
-    assert paid(shop, old) == (ROWS + 1, ROWS + 1)
+    rejoin_all(shop)
+    assert row_counts(shop, old) == (ROWS + 1, ROWS + 1)
 
 
-def test_where_nothing_is_missing_nothing_is_set(shop: Cluster) -> None:
+def test_salvage_sets_no_restore_command_if_no_wal_is_missing(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     before = log(shop, standby).count("restore_command")
     nodes.await_replay(support.streaming(shop), *_flushed(shop, old))
     shop.runtime.kill(old)
-    done = failover.execute(shop, None, quiet)
+    done = failover.execute(shop, None, ignore_event)
     assert [(found.complete, found.bytes) for found in done.salvaged] == [(True, 0)]
     assert done.salvaged[0].summary == f"{standby} already had all WAL of {old}"
     assert log(shop, standby).count("restore_command") == before
 
 
-def test_what_is_not_there_is_not_told_in_the_log(shop: Cluster) -> None:
+def test_salvage_logs_no_missing_file_errors(shop: Cluster) -> None:
     _, standby = diverge(shop)
     before = len(log(shop, standby))
-    failover.execute(shop, None, quiet)
+    failover.execute(shop, None, ignore_event)
     wait_until(lambda: "restored log file" in log(shop, standby)[before:], deadline=30, waiting_for="its log")
     said = log(shop, standby)[before:]
     assert "No such file" not in said
     assert "cannot stat" not in said
 
 
-def test_a_primary_that_cannot_be_read_is_done_without_and_that_is_told(shop: Cluster) -> None:
+def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster) -> None:
     old, standby = diverge(shop)
     support.by_hand(shop, old, 'rm -rf "$PGDATA/pg_wal"')
-    done = failover.execute(shop, None, quiet)
+    done = failover.execute(shop, None, ignore_event)
     assert done.node == standby
-    assert paid(shop, standby) == (0, 0)
+    assert row_counts(shop, standby) == (0, 0)
     (found,) = done.salvaged
     assert not found.complete
     assert found.missing_bytes is None
@@ -163,38 +163,36 @@ def test_a_primary_that_cannot_be_read_is_done_without_and_that_is_told(shop: Cl
 
 
 @pytest.mark.core
-def test_a_standby_that_may_lack_writes_is_promoted_only_where_that_is_accepted(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
     monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
     support.by_hand(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
-    with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {standby} may lack") as told:
-        failover.execute(shop, None, quiet)
-    assert "--accept-loss" in (told.value.hint or "")
+    with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {standby} may lack") as raised:
+        failover.execute(shop, None, ignore_event)
+    assert "--accept-loss" in (raised.value.hint or "")
     assert shop.engine.observe().primaries == ()
-    # Its disk can be read again: then nothing has to be accepted.
+    # The WAL is readable again, so --accept-loss is not needed.
     support.by_hand(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
-    done = failover.execute(shop, None, quiet)
+    done = failover.execute(shop, None, ignore_event)
     assert done.fence == (), "it was fenced already"
-    assert paid(shop, standby) == (ROWS + 1, ROWS + 1)
+    assert row_counts(shop, standby) == (ROWS + 1, ROWS + 1)
 
 
-def test_an_operator_may_accept_the_loss(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_accept_loss_promotes_unconfirmed_standby(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
     monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
     support.by_hand(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     with pytest.raises(HaopError, match="no standby promoted"):
-        failover.execute(shop, None, quiet)
-    done = failover.execute(shop, None, quiet, accept_loss=True)
+        failover.execute(shop, None, ignore_event)
+    done = failover.execute(shop, None, ignore_event, accept_loss=True)
     assert done.node == standby
-    assert paid(shop, standby) == (0, 0)
+    assert row_counts(shop, standby) == (0, 0)
     support.set_aside(shop, old)
     shop.runtime.start(shop.engine.services()[old])
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
-def test_without_salvage_rows_are_lost_and_a_standby_that_may_lack_some_is_refused_first(
+def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, standby = diverge(shop)
@@ -209,15 +207,15 @@ def test_without_salvage_rows_are_lost_and_a_standby_that_may_lack_some_is_refus
         with pytest.raises(Refused, match=f"{standby} may lack acknowledged writes"):
             failover.plan(without, None)
         with pytest.raises(Refused):
-            failover.execute(without, None, quiet)
+            failover.execute(without, None, ignore_event)
         assert not shop.runtime.state(old).fenced, "refused before anything is done"
-    done = failover.execute(without, None, quiet)
+    done = failover.execute(without, None, ignore_event)
     assert done.salvaged == ()
-    assert paid(shop, standby) == (0, 0)
+    assert row_counts(shop, standby) == (0, 0)
 
 
 def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
-    """Bytes of the dead node's WAL are no longer what they were."""
+    """Overwrite bytes of the dead node's WAL at an LSN."""
     name = f"{timeline:08X}{at.position >> 32:08X}{(at.position & 0xFFFFFFFF) >> 24:08X}"
     support.by_hand(
         cluster,
@@ -229,10 +227,10 @@ def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
 @pytest.mark.parametrize(
     ("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async"), ("at once", "async")]
 )
-def test_damaged_wal_is_missing_wal(
+def test_damaged_wal_is_reported_as_missing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch, where: str, durability: str, haop: Haop
 ) -> None:
-    """What lies beyond damage was acknowledged: it is told from where to where, and kept before it is discarded."""
+    """The WAL after the damage was acknowledged: its range is reported, and it is saved before it is discarded."""
     old, standby = diverge(shop)
     received = shop.engine.observe().standbys[0].server.wal_end
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
@@ -246,7 +244,7 @@ def test_damaged_wal_is_missing_wal(
     if durability == "sync":
         monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
         with pytest.raises(HaopError, match=rf"no standby promoted: {standby} may lack .*: the WAL is damaged at 0/"):
-            failover.execute(shop, None, quiet)
+            failover.execute(shop, None, ignore_event)
         assert shop.engine.observe().primaries == ()
     done = haop(
         "-C",
@@ -268,9 +266,9 @@ def test_damaged_wal_is_missing_wal(
     assert f"{found['missing_from_lsn']} to {whole}, are missing on {standby}" in (event.detail or "")
     before = {path.name for path in (shop.project.state / "salvage").glob("*")}
     hint = next(each.hint for each in status.observe(shop).findings if each.node == old)
-    assert (hint or "").endswith(f"clone it again: haop rebuild {old}"), "it does not send anybody to a rejoin"
+    assert (hint or "").endswith(f"clone it again: haop rebuild {old}"), "the hint does not advise a rejoin"
     with pytest.raises(HaopError, match="it can neither follow the primary nor be rewound"):
-        rejoin.execute(shop, old, quiet)
+        rejoin.execute(shop, old, ignore_event)
     assert rebuild.execute(shop, old, support.Quiet())
     (kept,) = [path for path in (shop.project.state / "salvage").glob("*") if path.name not in before]
     assert Lsn.parse(json.loads((kept / "meta.json").read_text())["to_lsn"]) >= whole
@@ -278,10 +276,10 @@ def test_damaged_wal_is_missing_wal(
 
 
 class KilledError(BaseException):
-    """Nothing is done any more."""
+    """Simulates SIGKILL: `except Exception` does not catch it."""
 
 
-def test_what_a_promotion_loses_is_told_by_whoever_is_killed_in_the_middle_of_it(shop: Cluster) -> None:
+def test_wal_loss_is_audited_even_if_failover_is_killed(shop: Cluster) -> None:
     old, standby = diverge(shop)
     received = shop.engine.observe().standbys[0].server.wal_end
     damage(shop, old, shop.engine.observe().standbys[0].server.timeline, Lsn(received.position + 40))
@@ -293,14 +291,14 @@ def test_what_a_promotion_loses_is_told_by_whoever_is_killed_in_the_middle_of_it
     with pytest.raises(KilledError):
         failover.execute(shop, None, die)
     assert support.primary_of(shop) == standby
-    told = [event.detail or "" for event in shop.project.events() if event.action == "promotion"]
+    details = [event.detail or "" for event in shop.project.events() if event.action == "promotion"]
     place = rf"\(they are in pg_wal of {old}\)"
-    assert re.search(rf"are missing on {standby} {place}: the WAL is damaged at 0/", told[-1])
+    assert re.search(rf"are missing on {standby} {place}: the WAL is damaged at 0/", details[-1])
     assert rebuild.execute(shop, old, support.Quiet())
 
 
-def test_what_a_standby_was_lent_is_gone_when_it_starts_anew(shop: Cluster) -> None:
-    """Haop was killed before the promotion, and the primary came back instead."""
+def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:
+    """haop was killed before the promotion, and the old primary came back instead."""
     standby = support.standby_of(shop)
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
         replication.override(link, "restore_command", "test -f /lent/%f")
@@ -309,28 +307,28 @@ def test_what_a_standby_was_lent_is_gone_when_it_starts_anew(shop: Cluster) -> N
     shop.runtime.start(shop.engine.services()[standby])
     shop.engine.await_streaming(frozenset({standby}), 60)
     assert restore_command(shop, standby) == ""
-    assert lent(shop, standby) == ""
+    assert salvage_directory(shop, standby) == ""
 
 
-def test_a_receiver_that_hangs_does_not_hold_it_up(folder: Path) -> None:
-    """Its connection is taken, and never answered, as of a container whose network has just gone. On processes."""
+def test_hung_wal_receiver_does_not_block_salvage(folder: Path) -> None:
+    """The receiver's connection is accepted but never answered, as when a container loses its network. Local only."""
     with (
         support.running(support.make_project(folder / "shop")) as cluster,
-        socket.create_server(("127.0.0.1", 0)) as door,
+        socket.create_server(("127.0.0.1", 0)) as listener,
     ):
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
         nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
-        port = door.getsockname()[1]
+        port = listener.getsockname()[1]
         support.sql(cluster, "db2", f"ALTER SYSTEM SET primary_conninfo = 'host=127.0.0.1 port={port}'")
         support.sql(cluster, "db2", "SELECT pg_reload_conf()")
-        door.settimeout(20)
-        guest, _ = door.accept()
-        with guest:
+        listener.settimeout(20)
+        receiver, _ = listener.accept()
+        with receiver:
             support.sql(cluster, "db1", f"INSERT INTO paid SELECT generate_series(1, {ROWS})")
             cluster.runtime.kill("db1")
-            done = failover.execute(cluster, None, quiet)
+            done = failover.execute(cluster, None, ignore_event)
             assert done.salvaged[0].complete, done.salvaged[0].summary
-            assert paid(cluster, "db2") == (ROWS, ROWS)
+            assert row_counts(cluster, "db2") == (ROWS, ROWS)
 
 
 KILLED = """
@@ -358,16 +356,16 @@ def test_a_failover_that_was_killed_after_salvage_is_completed_by_the_next(shop:
     overridden = "SELECT name FROM pg_file_settings WHERE name LIKE '%restore_command'"
     assert support.sql(shop, standby, overridden)
     assert shop.engine.observe().primaries == ()
-    done = failover.execute(shop, None, quiet)
+    done = failover.execute(shop, None, ignore_event)
     assert done.node == standby
     assert all(found.complete for found in done.salvaged)
     assert not support.sql(shop, standby, overridden)
-    assert paid(shop, standby) == (ROWS + 1, ROWS + 1)
+    assert row_counts(shop, standby) == (ROWS + 1, ROWS + 1)
     assert restore_command(shop, standby) == ""
-    assert lent(shop, standby) == ""
+    assert salvage_directory(shop, standby) == ""
 
 
-def test_what_a_killed_haop_left_is_tidied_and_an_operators_own_command_is_kept(shop: Cluster) -> None:
+def test_promotion_cleanup_keeps_operators_restore_command(shop: Cluster) -> None:
     primary = support.primary_of(shop)
     support.streaming(shop).tidy_promotion(primary)
     support.sql(shop, primary, "ALTER SYSTEM SET restore_command = 'cp /archive/%f %p'")
@@ -380,7 +378,7 @@ def test_what_a_killed_haop_left_is_tidied_and_an_operators_own_command_is_kept(
 
 
 def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: Path, runtime: str) -> None:
-    """The primary that died has a timeline of which the standby has never heard."""
+    """The dead primary is on a timeline that the standby has never seen."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=18)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
         nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
@@ -388,7 +386,7 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
         support.sql(cluster, "db1", "INSERT INTO paid SELECT generate_series(1, 2000)")
         cluster.runtime.kill("db1")
         cluster.runtime.pause("db3")
-        first = failover.execute(cluster, "db2", quiet)
+        first = failover.execute(cluster, "db2", ignore_event)
         assert first.node == "db2"
         support.sql(cluster, "db2", "INSERT INTO paid SELECT generate_series(2001, 3000)")
         support.streaming(cluster).data.fence("db2")
@@ -399,23 +397,21 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
         assert (found.node, found.complete, found.missing_bytes) == ("db1", False, None)
         assert "another node may have been the last primary: db2" in found.summary
         support.by_hand(cluster, "db2", SHOW)
-        done = failover.execute(cluster, "db3", quiet)
+        done = failover.execute(cluster, "db3", ignore_event)
         assert [(found.node, found.complete) for found in done.salvaged] == [("db2", True)], done.salvaged[0].summary
-        assert paid(cluster, "db3") == (3000, 3000)
-        bring_back(cluster)
-        assert paid(cluster, "db1") == paid(cluster, "db2") == (3000, 3000)
+        assert row_counts(cluster, "db3") == (3000, 3000)
+        rejoin_all(cluster)
+        assert row_counts(cluster, "db1") == row_counts(cluster, "db2") == (3000, 3000)
 
 
-def test_rows_of_a_primary_whose_data_are_gone_are_told_missing(
-    folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """What the primary before it has is replayed, and is not all there was."""
+def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The WAL of the earlier primary is replayed, but it is incomplete."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int, body text)")
         nodes.await_replay(support.streaming(cluster), *_flushed(cluster, "db1"))
         cluster.runtime.kill("db1")
         cluster.runtime.pause("db3")
-        assert failover.execute(cluster, "db2", quiet).node == "db2"
+        assert failover.execute(cluster, "db2", ignore_event).node == "db2"
         support.sql(cluster, "db2", "INSERT INTO paid SELECT generate_series(1, 1000)")
         cluster.runtime.kill("db2")
         support.by_hand(cluster, "db2", 'rm -rf "$PGDATA"/*')
@@ -423,20 +419,20 @@ def test_rows_of_a_primary_whose_data_are_gone_are_told_missing(
         with monkeypatch.context() as patched:
             patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({"db3"}))
             with pytest.raises(HaopError, match=r"db3 may lack acknowledged writes; .*: db2 was the last primary"):
-                failover.execute(cluster, None, quiet)
-        done = failover.execute(cluster, "db3", quiet, accept_loss=True)
+                failover.execute(cluster, None, ignore_event)
+        done = failover.execute(cluster, "db3", ignore_event, accept_loss=True)
         assert [(found.node, found.complete, found.missing_bytes) for found in done.salvaged] == [(None, False, None)]
-        assert paid(cluster, "db3") == (0, 0)
+        assert row_counts(cluster, "db3") == (0, 0)
 
 
-def test_a_fenced_primary_is_not_primary_again_where_another_was_since(shop: Cluster) -> None:
-    """Until an operator does without what that one had."""
+def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> None:
+    """Unless an operator accepts the loss of the later primary's writes."""
     old, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, old, "DROP TABLE IF EXISTS paid")
     support.sql(shop, old, "CREATE TABLE paid (id int, body text)")
     nodes.await_replay(support.streaming(shop), *_flushed(shop, old))
     shop.runtime.kill(old)
-    assert failover.execute(shop, None, quiet).node == standby
+    assert failover.execute(shop, None, ignore_event).node == standby
     support.sql(shop, standby, "INSERT INTO paid VALUES (1)")
     shop.runtime.kill(standby)
     support.by_hand(shop, standby, 'rm -rf "$PGDATA"/*')
@@ -446,11 +442,11 @@ def test_a_fenced_primary_is_not_primary_again_where_another_was_since(shop: Clu
         Acts(shop, Problems()).reinstate("nobody is primary")
     assert f"haop failover --to {old} --accept-loss" in (refused.value.hint or "")
     with pytest.raises(NoPrimary):
-        failover.execute(shop, old, quiet)
+        failover.execute(shop, old, ignore_event)
     assert shop.runtime.state(old).fenced
     assert failover.plan(shop, old, accept_loss=True).node == old
-    assert failover.execute(shop, old, quiet, accept_loss=True).node == old
-    assert paid(shop, old) == (0, 0)
+    assert failover.execute(shop, old, ignore_event, accept_loss=True).node == old
+    assert row_counts(shop, old) == (0, 0)
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert "the writes of later primaries are lost" in (event.detail or "")
     support.set_aside(shop, standby)
@@ -464,23 +460,23 @@ def test_the_oldest_version_salvages_too(folder: Path) -> None:
         support.sql(cluster, old, "ALTER SYSTEM SET synchronous_standby_names = ''")
         support.sql(cluster, old, "SELECT pg_reload_conf()")
         diverge(cluster)
-        done = failover.execute(cluster, None, quiet)
+        done = failover.execute(cluster, None, ignore_event)
         assert done.salvaged[0].complete
-        assert paid(cluster, standby) == (ROWS + 1, ROWS + 1)
+        assert row_counts(cluster, standby) == (ROWS + 1, ROWS + 1)
 
 
 @pytest.mark.parametrize("word", ["rewinding", "stranded"])
-def test_who_was_about_to_follow_a_later_primary_is_no_dead_primary(folder: Path, runtime: str, word: str) -> None:
-    """Its WAL was kept before its data were changed: what cannot be read of it keeps nobody from being promoted."""
+def test_salvage_skips_node_that_was_rejoining(folder: Path, runtime: str, word: str) -> None:
+    """Its WAL was saved before its data changed, so its unreadable files do not block a promotion."""
     project = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(project) as cluster:
         cluster.runtime.kill("db1")
-        second = failover.execute(cluster, None, quiet).node
+        second = failover.execute(cluster, None, ignore_event).node
         third = next(node for node in ("db2", "db3") if node != second)
         support.by_hand(cluster, "db1", f'echo {word} >"$PGDATA.fence"; echo why >"$PGDATA.fence.why"; {HIDE}')
         wait_until(lambda: cluster.engine.observe().streams(third), deadline=60, waiting_for=f"{third} to stream")
         support.sql(cluster, second, "CREATE TABLE late AS SELECT 1 AS id")
         cluster.runtime.kill(second)
-        done = failover.execute(cluster, None, quiet)
+        done = failover.execute(cluster, None, ignore_event)
         assert (done.node, [each.complete for each in done.salvaged]) == (third, [True])
         assert support.sql(cluster, third, "SELECT id FROM late") == [(1,)]

@@ -14,7 +14,7 @@ def backend(cluster: Cluster) -> int:
     return int(pid)
 
 
-def test_one_is_used_again_only_within_an_operation_and_by_one_step_at_a_time(shared: Cluster) -> None:
+def test_session_is_reused_within_one_operation_by_one_step_at_a_time(shared: Cluster) -> None:
     members = support.streaming(shared)
     assert backend(shared) != backend(shared)
     with members.sessions.kept():
@@ -28,7 +28,7 @@ def test_one_is_used_again_only_within_an_operation_and_by_one_step_at_a_time(sh
     assert last.closed
 
 
-def test_one_that_has_ended_or_failed_is_replaced(shared: Cluster) -> None:
+def test_terminated_or_failed_session_is_replaced(shared: Cluster) -> None:
     members = support.streaming(shared)
     with members.sessions.kept():
         first = backend(shared)
@@ -39,26 +39,26 @@ def test_one_that_has_ended_or_failed_is_replaced(shared: Cluster) -> None:
         assert backend(shared) != second
 
 
-def prepared(cluster: Cluster) -> list[int]:
-    """Prepare a session; the process of it if it is a new one."""
+def prepare_spare(cluster: Cluster) -> list[int]:
+    """Prepare a spare session; return its backend PID if the session is new."""
     members, new = support.streaming(cluster), []
     endpoint = cluster.runtime.endpoint("db1")
     members.sessions.prepare(endpoint, members.accounts.admin, lambda session: new.append(session.info.backend_pid))
     return new
 
 
-def test_a_prepared_one_waits_for_the_next_operation(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_spare_session_is_kept_for_next_operation(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "_SPARE_SECONDS", 600.0)
-    [spare] = prepared(shared)
+    [spare] = prepare_spare(shared)
     assert backend(shared) != spare
-    assert prepared(shared) == []
+    assert prepare_spare(shared) == []
     with support.streaming(shared).sessions.kept():
         assert backend(shared) == spare
 
 
 @pytest.mark.parametrize("why", ["ended", "released", "old"])
-def test_a_prepared_one_is_not_used_if_it_is(shared: Cluster, monkeypatch: pytest.MonkeyPatch, why: str) -> None:
-    members, [spare] = support.streaming(shared), prepared(shared)
+def test_stale_spare_session_is_not_used(shared: Cluster, monkeypatch: pytest.MonkeyPatch, why: str) -> None:
+    members, [spare] = support.streaming(shared), prepare_spare(shared)
     if why == "ended":
         support.sql(shared, "db1", f"SELECT pg_terminate_backend({spare}, 30000)")
     elif why == "released":

@@ -1,4 +1,4 @@
-"""Switchovers under load, and what can go wrong in one: at the end there is one primary, and nothing is lost."""
+"""Switchovers under load, and their failures: one primary remains, and no write is lost."""
 
 import os
 import signal
@@ -29,7 +29,7 @@ from tests.support import Quiet
 
 
 def moments(runtime: str, *names: str) -> Sequence[str]:
-    """Each on processes, where it is quick; in containers the one whose steps differ."""
+    """All steps on the fast local runtime; on containers only the step that differs there."""
     return names if runtime == "local" else ("stopped",)
 
 
@@ -44,7 +44,7 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    """A pair under load's clients: healthy before, healthy afterwards, and with deadlines that a test can wait for."""
+    """A pair that is healthy before and after each test, with short switchover timeouts."""
     monkeypatch.setattr(switching, "_STOP_SECONDS", 3)
     monkeypatch.setattr(switching, "_LAST_BYTES_SECONDS", 1.0)
     assert up(shared, Quiet()).health is Health.HEALTHY
@@ -54,7 +54,7 @@ def shop(shared: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
 
 @contextmanager
 def load(cluster: Cluster) -> Iterator[Callable[[], Measurement]]:
-    """Clients that write all the time; afterwards, what they saw."""
+    """Write continuously; yield a function that measures lost writes and gaps."""
     old, spec = support.primary_of(cluster), cluster.project.spec
     ledger = Ledger(old_primary=old)
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
@@ -82,7 +82,7 @@ def switch(cluster: Cluster, note: Callable[[str, str], None] = lambda _event, _
     return plan
 
 
-def nothing_lost(measured: Measurement) -> None:
+def assert_nothing_lost(measured: Measurement) -> None:
     assert measured.acknowledged_writes > 100
     assert measured.lost == ()
     assert measured.unexpected == ()
@@ -91,49 +91,47 @@ def nothing_lost(measured: Measurement) -> None:
 @pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
-def test_under_load_nothing_is_lost_and_the_old_primary_follows(shop: Cluster, repetition: int) -> None:
+def test_switchover_under_load_loses_no_write(shop: Cluster, repetition: int) -> None:
     with load(shop) as measured:
         plan = switch(shop)
         assert support.primary_of(shop) == plan.new
         if not shop.engine.promotes_itself:
             decision = support.streaming(shop).last_decision(plan.old)
             assert decision.startswith("follow"), "it stopped at the last byte: nothing to rewind"
-    told = measured()
-    nothing_lost(told)
-    print(f"longest write gap {told.longest_write_gap_seconds:.2f} s")
+    measurement = measured()
+    assert_nothing_lost(measurement)
+    print(f"longest write gap {measurement.longest_write_gap_seconds:.2f} s")
     support.await_health(shop)
     assert intent.read(shop.project) is None
 
 
-def put_back(shop: Cluster, note: Callable[[str, str], None], match: str) -> None:
-    """A switchover that fails: the old primary is primary again, and says so."""
+def assert_rolled_back(shop: Cluster, note: Callable[[str, str], None], match: str) -> None:
+    """Assert that a switchover fails, reinstates the old primary, and reports that."""
     plan = switchover.plan(shop, None)
     with load(shop) as measured:
-        with pytest.raises(HaopError, match=match) as told:
+        with pytest.raises(HaopError, match=match) as raised:
             switchover.execute(shop, plan, Quiet(), note)
-        assert told.value.hint == f"{plan.old} is primary, no writes are lost; start the other nodes: haop up"
+        assert raised.value.hint == f"{plan.old} is primary, no writes are lost; start the other nodes: haop up"
         assert support.primary_of(shop) == plan.old
         assert intent.read(shop.project) is None
-    nothing_lost(measured())
+    assert_nothing_lost(measured())
 
 
 @pytest.mark.core
-def test_a_candidate_that_does_not_receive_the_end_is_not_promoted(shop: Cluster) -> None:
-    """Its stream ends after it had come near."""
+def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
+    """The candidate's stream is cut after it has caught up."""
     new = support.standby_of(shop)
 
     def cut(event: str, node: str) -> None:
         if event == "stopping":
             support.cut_stream(shop, new)
 
-    put_back(shop, cut, match=f"waiting for {new} to receive the end")
-    shop.runtime.stop(new)  # it starts with a connection to its primary again
+    assert_rolled_back(shop, cut, match=f"waiting for {new} to receive the end")
+    shop.runtime.stop(new)  # the next start restores its primary_conninfo
 
 
 @only_local  # decided by the engine, which does not know the runtime
-def test_a_candidate_that_does_not_come_near_leaves_everything_as_it_was(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switching, "CATCH_UP_SECONDS", 0.5)
     monkeypatch.setattr(switching, "NEAR_BYTES", 100_000)
     old, new = support.primary_of(shop), support.standby_of(shop)
@@ -153,7 +151,7 @@ def test_a_candidate_that_does_not_come_near_leaves_everything_as_it_was(
     assert intent.read(shop.project) is None
 
 
-def test_a_candidate_that_dies_half_way_is_replaced_by_the_old_primary(shop: Cluster, runtime: str) -> None:
+def test_switchover_rolls_back_if_candidate_dies(shop: Cluster, runtime: str) -> None:
     for moment in moments(runtime, "stopping", "stopped", "promoting"):
         new = support.standby_of(shop)
 
@@ -161,12 +159,12 @@ def test_a_candidate_that_dies_half_way_is_replaced_by_the_old_primary(shop: Clu
             if event == moment:
                 shop.runtime.kill(new)
 
-        put_back(shop, kill, match=f"switchover to {new} failed: ")
+        assert_rolled_back(shop, kill, match=f"switchover to {new} failed: ")
         assert up(shop, Quiet()).health is Health.HEALTHY, moment
 
 
 @only_local  # decided by the engine, which does not know the runtime
-def test_a_candidate_that_dies_just_after_its_promotion_is_primary_all_the_same(shop: Cluster) -> None:
+def test_candidate_that_dies_after_promotion_stays_primary(shop: Cluster) -> None:
     plan = switchover.plan(shop, None)
 
     def kill(event: str, node: str) -> None:
@@ -174,25 +172,25 @@ def test_a_candidate_that_dies_just_after_its_promotion_is_primary_all_the_same(
             shop.runtime.kill(plan.new)
 
     with load(shop) as measured:
-        with pytest.raises(HaopError) as told:
+        with pytest.raises(HaopError) as raised:
             switchover.execute(shop, plan, Quiet(), kill)
         assert support.primary_of(shop) == plan.new
-        assert (told.value.hint or "").startswith(f"{plan.new} is primary, no writes are lost")
-    nothing_lost(measured())
+        assert (raised.value.hint or "").startswith(f"{plan.new} is primary, no writes are lost")
+    assert_nothing_lost(measured())
 
 
-def test_a_primary_that_does_not_stop_is_killed_and_put_back(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A session that does not react to any signal holds up the clean stop for ever."""
+def test_switchover_rolls_back_if_primary_does_not_stop(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A backend that ignores all signals blocks the clean shutdown forever."""
     old = support.primary_of(shop)
     monkeypatch.setattr(LocalRuntime, "resume", lambda *_: None)  # it would thaw the session
     with support.connect(shop, old, shop.accounts.application) as session:
         pid = session.info.backend_pid
         freeze(shop, old, pid)
-        put_back(shop, lambda _event, _node: None, match="does not exit|did not stop cleanly")
+        assert_rolled_back(shop, lambda _event, _node: None, match="does not exit|did not stop cleanly")
 
 
 def freeze(cluster: Cluster, node: str, pid: int) -> None:
-    """Stop one process of a server."""
+    """Send SIGSTOP to one process of a server."""
     if cluster.project.spec.runtime == "local":
         os.kill(pid, signal.SIGSTOP)
     else:
@@ -201,7 +199,7 @@ def freeze(cluster: Cluster, node: str, pid: int) -> None:
 
 
 @only_local  # decided by the engine, which does not know the runtime
-def test_an_interrupted_switchover_is_put_back_at_once(shop: Cluster) -> None:
+def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
     plan = switchover.plan(shop, None)
 
     def interrupt(event: str, node: str) -> None:
@@ -213,11 +211,11 @@ def test_an_interrupted_switchover_is_put_back_at_once(shop: Cluster) -> None:
             switchover.execute(shop, plan, Quiet(), interrupt)
         assert support.primary_of(shop) == plan.old
         assert intent.read(shop.project) is None
-    nothing_lost(measured())
+    assert_nothing_lost(measured())
 
 
-def test_a_haop_that_is_killed_in_a_switchover_is_settled_by_up(shop: Cluster, runtime: str) -> None:
-    """What SIGKILL leaves: nothing of what comes after that moment is done, and nothing is put back."""
+def test_killed_switchover_is_resolved_by_up(shop: Cluster, runtime: str) -> None:
+    """Simulates SIGKILL: no later step runs, and nothing is rolled back."""
     for moment in moments(runtime, "stopping", "stopped", "fenced", "promoting", "promoted"):
         plan = switchover.plan(shop, None)
         killed_at(shop, plan, moment)
@@ -244,7 +242,7 @@ def killed_at(shop: Cluster, plan: Switch, moment: str) -> None:
 
 
 @only_local  # decided by the engine, which does not know the runtime
-def test_what_is_refused_changes_nothing(shop: Cluster) -> None:
+def test_impossible_switchover_is_refused(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     with pytest.raises(Refused, match=f"{old} is already the primary"):
         switchover.plan(shop, old)
@@ -266,12 +264,12 @@ def test_what_is_refused_changes_nothing(shop: Cluster) -> None:
         shop.runtime.resume(old)
 
 
-def test_the_control_file_is_read_as_pg_controldata_reads_it(shop: Cluster) -> None:
+def test_control_file_parser_matches_pg_controldata(shop: Cluster) -> None:
     name = support.standby_of(shop)
     shop.runtime.stop(name)
     read = control.parse(support.streaming(shop).data.read(name, control.PATH) or b"")
-    told = support.by_hand(shop, name, 'pg_controldata -D "$PGDATA"')
-    fields = dict(line.split(":", 1) for line in told.splitlines() if ":" in line)
+    output = support.by_hand(shop, name, 'pg_controldata -D "$PGDATA"')
+    fields = dict(line.split(":", 1) for line in output.splitlines() if ":" in line)
     assert fields["Latest checkpoint location"].strip() == str(read.checkpoint)
     assert fields["Database cluster state"].strip() == "shut down in recovery"
     assert (read.standby, read.clean) == (True, False)

@@ -1,4 +1,4 @@
-"""No promotion takes the number of a timeline that another has had, and histories are compared, not numbers."""
+"""A promotion never reuses a timeline ID, and timelines are compared by their history, not by their ID."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from tests.postgres.test_salvage import HIDE, SHOW
 ROWS = 3000
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
@@ -27,8 +27,8 @@ def timeline(cluster: Cluster, node: str) -> object:
     ][0]
 
 
-def test_a_standby_that_slept_through_a_failover_is_promoted_above_it(folder: Path, runtime: str) -> None:
-    """Else what only the other has would be taken for the new primary's, and not be kept."""
+def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runtime: str) -> None:
+    """Otherwise the other node's WAL would be mistaken for the new primary's, and would not be kept."""
     major = require({"local": 15, "compose": 18}[runtime], runtime)
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=major)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int)")
@@ -36,7 +36,7 @@ def test_a_standby_that_slept_through_a_failover_is_promoted_above_it(folder: Pa
         nodes.await_replay(support.streaming(cluster), status_before.standbys[0].server.wal_end, status_before.standbys)
         cluster.runtime.kill("db1")
         cluster.runtime.pause("db3")
-        assert failover.execute(cluster, "db2", quiet).node == "db2"
+        assert failover.execute(cluster, "db2", ignore_event).node == "db2"
         support.sql(cluster, "db2", f"INSERT INTO paid SELECT generate_series(1, {ROWS})")
         cluster.runtime.kill("db2")
         assert (
@@ -47,21 +47,21 @@ def test_a_standby_that_slept_through_a_failover_is_promoted_above_it(folder: Pa
         )
         support.by_hand(cluster, "db2", HIDE)
         cluster.runtime.resume("db3")
-        assert failover.execute(cluster, "db3", quiet, accept_loss=True).node == "db3"
+        assert failover.execute(cluster, "db3", ignore_event, accept_loss=True).node == "db3"
         assert timeline(cluster, "db3") == 3
         assert support.sql(cluster, "db3", "SHOW restore_command") == [("",)]
         support.by_hand(cluster, "db2", SHOW)
-        # db1 has never heard of the second timeline, and must ask for its history, too.
-        assert rejoin.execute(cluster, "db1", quiet)
-        told = rejoin.execute(cluster, "db2", quiet)
-        assert told.startswith("rewind: diverged at 0/")
-        assert "WAL that only db2 had" in told
+        # db1 has never seen timeline 2, and must fetch its history file too.
+        assert rejoin.execute(cluster, "db1", ignore_event)
+        summary = rejoin.execute(cluster, "db2", ignore_event)
+        assert summary.startswith("rewind: diverged at 0/")
+        assert "WAL that only db2 had" in summary
         assert support.sql(cluster, "db2", "SELECT count(*) FROM paid") == [(0,)]
         support.await_health(cluster)
 
 
-def test_two_timelines_of_one_number_are_told_apart(folder: Path, runtime: str) -> None:
-    """Somebody has promoted by hand: a standby must not follow who has another past."""
+def test_timelines_with_same_id_are_distinguished(folder: Path, runtime: str) -> None:
+    """After a manual promotion, a standby must not follow a primary with a different timeline history."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=2)) as cluster:
         support.cut_stream(cluster, "db2")
         support.sql(cluster, "db1", "CREATE TABLE lost AS SELECT 1")
@@ -70,7 +70,7 @@ def test_two_timelines_of_one_number_are_told_apart(folder: Path, runtime: str) 
         support.sql(cluster, "db2", "CHECKPOINT")
         cluster.runtime.stop("db1")
         cluster.runtime.stop("db2")
-        # db1 becomes a standby, and is promoted to the same number at another place.
+        # db1 becomes a standby, and is promoted to the same timeline ID at another LSN.
         support.by_hand(cluster, "db1", ': >"$PGDATA/standby.signal"')
         cluster.runtime.start(cluster.engine.services()["db1"])
         wait_until(lambda: cluster.engine.observe().standbys, deadline=60, waiting_for="db1 to answer")
@@ -78,7 +78,7 @@ def test_two_timelines_of_one_number_are_told_apart(folder: Path, runtime: str) 
         support.by_hand(cluster, "db2", ': >"$PGDATA/standby.signal"')
         assert timeline(cluster, "db1") == 2
         with pytest.raises(HaopError, match="its timeline 2 has another history"):
-            rejoin.execute(cluster, "db2", quiet)
+            rejoin.execute(cluster, "db2", ignore_event)
         found = {f.code: f for f in status.observe(cluster).findings if f.node == "db2"}
         assert "haop rebuild db2" in (found["fenced"].hint or "")
         rebuild.execute(cluster, "db2", support.Quiet())
@@ -87,8 +87,8 @@ def test_two_timelines_of_one_number_are_told_apart(folder: Path, runtime: str) 
         support.await_health(cluster)
 
 
-def test_of_two_timelines_with_one_number_none_is_ahead(folder: Path, runtime: str) -> None:
-    """Both standbys were promoted by hand, at two places: which of them counts is for an operator to say."""
+def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> None:
+    """Both standbys were promoted by hand at different LSNs: an operator must choose between them."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         ((followed,),) = support.sql(cluster, "db3", "SHOW primary_conninfo")
         support.cut_stream(cluster, "db3")
@@ -113,14 +113,14 @@ def test_of_two_timelines_with_one_number_none_is_ahead(folder: Path, runtime: s
             cluster.runtime.start(cluster.engine.services()[node])
         wait_until(lambda: len(cluster.engine.observe().standbys) == 2, deadline=60, waiting_for="both to answer")
         with pytest.raises(Refused, match="db3 and db2 are on different timelines with the same number 2"):
-            failover.execute(cluster, None, quiet)
-        told: list[str] = []
-        assert failover.execute(cluster, "db2", lambda event, node: told.append(f"{node} {event}")).node == "db2"
+            failover.execute(cluster, None, ignore_event)
+        events: list[str] = []
+        assert failover.execute(cluster, "db2", lambda event, node: events.append(f"{node} {event}")).node == "db2"
         assert (
-            "db3 is not streaming: db3 cannot follow the primary: its timeline 2 is not in the history of db2" in told
+            "db3 is not streaming: db3 cannot follow the primary: its timeline 2 is not in the history of db2" in events
         )
         assert "timeline-diverged" in {f.code for f in status.observe(cluster).findings if f.node == "db3"}
         for node in ("db1", "db3"):
-            rejoin.execute(cluster, node, quiet)
+            rejoin.execute(cluster, node, ignore_event)
         assert support.sql(cluster, "db3", there)
         support.await_health(cluster)

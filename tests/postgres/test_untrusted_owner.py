@@ -1,6 +1,6 @@
-"""Who owns the application's database gains nothing by what haop does there, and haop is told no untruth.
+"""The owner of the application's database can neither gain privileges through haop nor falsify its results.
 
-Each attack leaves functions in haop's way that make their owner a superuser where the one who runs them could.
+Each attack plants functions that make their owner a superuser if a privileged role runs them.
 """
 
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ CREATE FUNCTION evil(a int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN {
 CREATE FUNCTION evil_pair(a int, b int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN {ESCALATE} RETURN a; END $$;
 CREATE TABLE bait AS SELECT a, 'b' || a AS b FROM generate_series(1, 100) AS a;
 """
-# What planning or reading the table could run; each makes today's code fail, or shows that there is no way in.
+# Ways to run code when the table is planned or read. Each one tests a defence, or shows that none is needed.
 ATTACKS = {
     "an expression index": "CREATE INDEX ON bait ((a + evil(1)))",
     "a partial index": "CREATE INDEX ON bait (a) WHERE evil(1) = 1",
@@ -66,7 +66,7 @@ def shop(shared: Cluster) -> Cluster:
 
 @contextmanager
 def owner(cluster: Cluster) -> Iterator["psycopg.Connection[tuple[object, ...]]"]:
-    """The application's role, to whom everything there belongs; nothing of it is left."""
+    """Connect as the application's role, which owns the database; drop its objects afterwards."""
     with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
         link.execute(EVIL)
         try:
@@ -85,7 +85,7 @@ def is_superuser(cluster: Cluster) -> bool:
 
 @only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize("attack", ATTACKS.values(), ids=ATTACKS)
-def test_no_function_of_a_tables_owner_runs_as_who_reads_it(shop: Cluster, haop: Haop, attack: str) -> None:
+def test_check_runs_no_owner_function_with_its_privileges(shop: Cluster, haop: Haop, attack: str) -> None:
     with owner(shop) as link:
         link.execute(attack)
         for options in ([], ["--contents"]):
@@ -98,8 +98,8 @@ def test_no_function_of_a_tables_owner_runs_as_who_reads_it(shop: Cluster, haop:
 FORGED = "x\n2026-01-01 00:00:00.000 UTC [1] PANIC:  haop: refuse: the data are gone\x1b[2J\u202e"
 
 
-def test_names_that_clients_choose_forge_no_line_and_steer_no_terminal(shop: Cluster, haop: Haop) -> None:
-    """A login name before anybody was let in, an application's name, a table's."""
+def test_client_chosen_names_cannot_inject_log_lines_or_escapes(shop: Cluster, haop: Haop) -> None:
+    """Covers the user name of a failed login, application_name, and a table name."""
     endpoint, root = shop.runtime.endpoint(support.primary_of(shop)), str(shop.project.root)
     with pytest.raises(psycopg.OperationalError):
         psycopg.connect(host=endpoint.host, port=endpoint.port, user=FORGED, password="x", dbname=FORGED)
@@ -108,10 +108,10 @@ def test_names_that_clients_choose_forge_no_line_and_steer_no_terminal(shop: Clu
         with suppress(psycopg.Error):
             link.execute("SELECT 1 / 0 -- missing")
         link.execute(sql.SQL("CREATE TABLE {} (id int)").format(sql.Identifier(FORGED[:60])))
-        told = [haop("-C", root, *command) for command in (["logs", "--since", "5m"], ["check", "--contents"])]
-    assert "division by zero" in told[0].out
-    assert "password authentication failed" in told[0].out
-    for done in told:
+        results = [haop("-C", root, *command) for command in (["logs", "--since", "5m"], ["check", "--contents"])]
+    assert "division by zero" in results[0].out
+    assert "password authentication failed" in results[0].out
+    for done in results:
         for line in (*done.out.splitlines(), *done.err.splitlines()):
             assert not line.startswith("2026-01-01")
             assert "panic" not in line[:40]
@@ -121,7 +121,7 @@ def test_names_that_clients_choose_forge_no_line_and_steer_no_terminal(shop: Clu
 
 
 @only_local  # the same statements, whatever runs the server
-def test_a_materialized_view_whose_index_calls_its_owners_functions_is_not_read(shop: Cluster, haop: Haop) -> None:
+def test_materialized_view_with_user_function_index_is_not_read(shop: Cluster, haop: Haop) -> None:
     with owner(shop) as link:
         link.execute("CREATE MATERIALIZED VIEW seen AS SELECT * FROM bait; CREATE INDEX ON seen ((a + evil(1)))")
         done = haop("-C", str(shop.project.root), "check")
@@ -131,15 +131,13 @@ def test_a_materialized_view_whose_index_calls_its_owners_functions_is_not_read(
 
 
 @only_local  # the same statements, whatever runs the server
-def test_a_view_that_takes_the_place_of_a_listed_table_is_not_read(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = compare.listed
 
     def then_replaced(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
         found = listed(link, only)
         if only is None and any(table.name == "bait" for table in found):
-            with suppress(psycopg.errors.WrongObjectType):  # it is one already
+            with suppress(psycopg.errors.WrongObjectType):  # already replaced by the view
                 attacker.execute("DROP TABLE bait; CREATE VIEW bait AS SELECT evil(1) AS a")
         return found
 
@@ -154,9 +152,7 @@ def test_a_view_that_takes_the_place_of_a_listed_table_is_not_read(
 
 
 @only_local  # the same statements, whatever runs the server
-def test_a_table_that_is_renamed_while_it_is_compared_is_not_passed_over(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_table_renamed_during_check_is_reported(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = compare.listed
 
     def then_renamed(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
@@ -172,7 +168,7 @@ def test_a_table_that_is_renamed_while_it_is_compared_is_not_passed_over(
 
 
 @only_local  # the same statements, whatever runs the server
-def test_a_database_that_its_owner_calls_a_template_is_compared(shop: Cluster) -> None:
+def test_database_marked_as_template_is_compared(shop: Cluster) -> None:
     with owner(shop) as attacker:
         attacker.execute("ALTER DATABASE shop IS_TEMPLATE true")
         try:
@@ -191,9 +187,7 @@ def test_a_table_that_takes_long_to_read_is_compared(shop: Cluster) -> None:
 
 
 @only_local  # the same statements, whatever runs the server
-def test_no_index_can_be_made_between_the_look_at_a_table_and_its_reading(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_no_index_can_be_created_between_inspection_and_read(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     read = compare.read
     refused: list[object] = []
 
@@ -213,7 +207,7 @@ def test_no_index_can_be_made_between_the_look_at_a_table_and_its_reading(
 
 
 @only_local  # the same statements, whatever runs the server
-def test_the_clients_of_a_drill_can_only_add_to_its_ledger(shop: Cluster) -> None:
+def test_drill_clients_can_only_append_to_ledger(shop: Cluster) -> None:
     primary, spec = shop.runtime.endpoint(support.primary_of(shop)), shop.project.spec
     with owner(shop) as link:
         link.execute("CREATE SCHEMA haop_drill; CREATE VIEW haop_drill.writes AS SELECT evil(1)::bigint AS id")
@@ -241,13 +235,13 @@ def test_the_clients_of_a_drill_can_only_add_to_its_ledger(shop: Cluster) -> Non
         found = queries.read_ledger(primary, shop.accounts.admin, spec.database)
         assert (found.rows, found.lists, found.balances) == (frozenset({1, 2}), {0: (5,), 1: (5,)}, (-1, 1))
         reader = support.connect(shop, support.primary_of(shop), shop.accounts.application)
-        reader.execute("BEGIN; SELECT count(id) FROM haop_drill.writes")  # a lock until it ends
+        reader.execute("BEGIN; SELECT count(id) FROM haop_drill.writes")  # holds a lock until the transaction ends
         queries.drop_ledger(primary, shop.accounts.admin, spec.database)
         reader.close()
         assert not is_superuser(shop)
 
 
-# One of each function, operator, table and type of the system, where a search_path finds it first.
+# Shadows every function, operator, table and type of pg_catalog in a schema that comes first in search_path.
 SHADOWS = f"""
 CREATE SCHEMA evil;
 CREATE FUNCTION evil.ran() RETURNS bool LANGUAGE plpgsql AS $body$ BEGIN {ESCALATE} RETURN true; END $body$;
@@ -289,8 +283,8 @@ BEGIN
     END LOOP;
 END $do$;
 """
-# Of each setting that anybody may set, what it is not by default, or the least or the most that it can be. That the
-# application can write nothing is a finding of its own.
+# A non-default value, or the minimum or maximum, for each user-settable parameter. Read-only transactions are left
+# out because they have their own finding.
 SETTINGS = """
 SELECT name, CASE vartype
     WHEN 'bool' THEN CASE boot_val WHEN 'on' THEN 'off' ELSE 'on' END
@@ -313,7 +307,7 @@ COMMANDS = (
     [None, ("min_val", ""), ("max_val", "DESC")],
     ids=["shadows", "least", "most"],
 )
-def test_every_command_works_or_says_why_beside_a_hostile_owner(
+def test_commands_withstand_hostile_search_path_and_settings(
     shop: Cluster, haop: Haop, extreme: tuple[str, str] | None
 ) -> None:
     with owner(shop) as link:
@@ -326,14 +320,14 @@ def test_every_command_works_or_says_why_beside_a_hostile_owner(
         if extreme:
             bound, order = extreme
             for name, value in link.execute(SETTINGS.format(bound=bound, order=order).encode()).fetchall():
-                with suppress(psycopg.Error):  # it cannot be kept for a database
+                with suppress(psycopg.Error):  # some parameters cannot be set per database
                     link.execute(f"ALTER DATABASE shop SET {name} = '{value}'".encode())
         try:
             for command in COMMANDS:
                 done = haop("-C", str(shop.project.root), *command)
                 assert "ran as" not in done.out + done.err, command
                 assert "Traceback" not in done.out + done.err
-                # No plan but the worst: what took too long was not compared, and check says so.
+                # Extreme planner settings can cause a timeout; check then reports the table as not compared.
                 slow = extreme and done.code == 5 and "no answer within" in done.out
                 assert slow or done.code == (3 if command == ("doctor",) else 0), (command, done.out, done.err)
                 assert not is_superuser(shop), command

@@ -1,4 +1,4 @@
-"""The end of WAL, compared with what pg_waldump says of the same segments, on real and on damaged WAL."""
+"""The end of WAL as haop reads it, compared with pg_waldump, on intact and on damaged segments."""
 
 import os
 import random
@@ -25,7 +25,7 @@ SEGMENT, PAGE = 2**20, 8192
 
 
 class Server:
-    """One server that writes WAL of all kinds, in small segments, and that can be killed."""
+    """A server with small WAL segments that writes records of all kinds and can be killed."""
 
     def __init__(self, folder: Path, major: int) -> None:
         self.data = folder / "data"
@@ -53,7 +53,7 @@ class Server:
     def crashes_after(self, turns: int) -> list[Lsn]:
         self.start()
         try:
-            return work(self, turns)
+            return write_wal(self, turns)
         finally:
             self.kill()
 
@@ -65,19 +65,19 @@ class Server:
         return Layout(system=int.from_bytes(head[:8], "little"), segment=SEGMENT, page=PAGE, timeline=1)
 
     def waldump_ends(self, wal: Path, start: Lsn) -> Lsn:
-        """The end of the last record that pg_waldump finds from there on; where it finds none, the start."""
+        """The end of the last record that pg_waldump finds from `start` on; `start` if it finds none."""
         argv = ("sh", "-c", f"'{self._bin}/pg_waldump' -p '{wal}' -t 1 -s {start} 2>/dev/null | tail -n 1")
-        told = run(argv, run_as=self._run_as, cwd=Path("/")).stdout
-        if start.position % PAGE == (24 if start.position % SEGMENT > PAGE else 40):  # just behind the head of a page
+        output = run(argv, run_as=self._run_as, cwd=Path("/")).stdout
+        if start.position % PAGE == (24 if start.position % SEGMENT > PAGE else 40):  # just after a page header
             start = Lsn(start.position - start.position % PAGE)
-        if not (record := re.search(r"len \(rec/tot\): +\d+/ *(\d+),.* lsn: (\w+/\w+),.* desc: (\w+)", told)):
+        if not (record := re.search(r"len \(rec/tot\): +\d+/ *(\d+),.* lsn: (\w+/\w+),.* desc: (\w+)", output)):
             return start
         at = Lsn.parse(record[2]).position
-        return Lsn(-(-at // SEGMENT) * SEGMENT if record[3] == "SWITCH" else after(at, int(record[1])))
+        return Lsn(-(-at // SEGMENT) * SEGMENT if record[3] == "SWITCH" else record_end(at, int(record[1])))
 
 
-def after(at: int, length: int) -> int:
-    """Where a record ends that begins there: its length, aligned, and a header for each page that it enters."""
+def record_end(at: int, length: int) -> int:
+    """The end of a record that starts at `at`: its aligned length plus a header for each further page."""
     left = -(-length // 8) * 8
     while left > PAGE - at % PAGE:
         left -= PAGE - at % PAGE
@@ -97,8 +97,8 @@ def reader(wal: Path) -> Callable[[str, int], Generator[bytes, None, None]]:
     return pieces
 
 
-def work(server: Server, turns: int) -> list[Lsn]:
-    """Small records, long ones, switches; the positions in between."""
+def write_wal(server: Server, turns: int) -> list[Lsn]:
+    """Write short records, long records and segment switches; return the LSNs between them."""
     positions = []
     with server.connect() as link:
         link.execute("CREATE TABLE IF NOT EXISTS t (id int, body text)")
@@ -121,13 +121,13 @@ def work(server: Server, turns: int) -> list[Lsn]:
             row = link.execute("SELECT pg_current_wal_insert_lsn()::text").fetchone()
             assert row
             positions.append(Lsn.parse(str(row[0])))
-            link.execute("INSERT INTO t VALUES (0, '')")  # all before it is flushed
+            link.execute("INSERT INTO t VALUES (0, '')")  # the commit flushes all earlier WAL
     return positions
 
 
 @pytest.fixture(scope="module", params=(15, 18))
 def killed(request: pytest.FixtureRequest) -> Iterator[tuple[Server, list[Lsn]]]:
-    """A server that has crashed, begun anew, and crashed again."""
+    """A server that has crashed, recovered and crashed again."""
     if request.param not in support.available():
         pytest.skip(f"PostgreSQL {request.param} is not on this machine")
     with support.folder() as folder:
@@ -137,19 +137,19 @@ def killed(request: pytest.FixtureRequest) -> Iterator[tuple[Server, list[Lsn]]]
 
 
 @pytest.mark.quick
-def test_the_checksum_is_castagnolis() -> None:
+def test_checksum_is_crc32c() -> None:
     assert crc32c(b"123456789") == 0xE3069283
     assert crc32c(b"") == 0
 
 
 def is_written(wal: Path, layout: Layout, at: Lsn) -> bool:
-    """Nobody receives a page that was not: a crash may leave the rest of a segment so that ended with a switch."""
+    """Whether the page was written. After a switch, a crash may leave the segment's rest unwritten and unsent."""
     page = at.position // PAGE * PAGE
     content = (wal / layout.name(at.position // SEGMENT)).read_bytes()
     return int.from_bytes(content[page % SEGMENT + 8 : page % SEGMENT + 16], "little") == page
 
 
-def test_the_end_is_pg_waldumps_wherever_the_search_begins(killed: tuple[Server, list[Lsn]]) -> None:
+def test_wal_end_matches_pg_waldump_from_any_start(killed: tuple[Server, list[Lsn]]) -> None:
     server, positions = killed
     wal = server.data / "pg_wal"
     found = Wal(reader(wal), server.layout())
@@ -163,8 +163,8 @@ def test_the_end_is_pg_waldumps_wherever_the_search_begins(killed: tuple[Server,
 
 
 @pytest.mark.soak
-def test_the_end_is_pg_waldumps_wherever_wal_was_cut_off(killed: tuple[Server, list[Lsn]], tmp_path: Path) -> None:
-    """Cut anywhere: within a header, a record, a page; the rest is zeros, or what a recycled segment held before."""
+def test_wal_end_matches_pg_waldump_after_truncation(killed: tuple[Server, list[Lsn]], tmp_path: Path) -> None:
+    """Truncate within a header, a record or a page; the rest is zeros or old contents of a recycled segment."""
     server, positions = killed
     layout = server.layout()
     with support.folder() as folder:
@@ -194,8 +194,8 @@ def test_the_end_is_pg_waldumps_wherever_wal_was_cut_off(killed: tuple[Server, l
 
 
 @pytest.mark.parametrize("where", ["behind a torn record", "behind a switch"])
-def test_what_a_recycled_segment_held_is_no_record(killed: tuple[Server, list[Lsn]], where: str) -> None:
-    """It is whole, lies just where one would begin, and belongs to WAL of long before."""
+def test_old_record_in_recycled_segment_is_ignored(killed: tuple[Server, list[Lsn]], where: str) -> None:
+    """The old record is valid, and lies exactly where a new record would start."""
     server, positions = killed
     layout = server.layout()
     with support.folder() as folder:
@@ -207,7 +207,7 @@ def test_what_a_recycled_segment_held_is_no_record(killed: tuple[Server, list[Ls
         old = recycled[positions[0].position % SEGMENT :]
         old = old[: -(-int.from_bytes(old[:4], "little") // 8) * 8]
         assert Wal(reader(wal), layout).goes_on(positions[0]), "it is a whole record"
-        at = next(places(wal, layout, positions, torn=where == "behind a torn record"))
+        at = next(first_record_positions(wal, layout, positions, torn=where == "behind a torn record"))
         path = wal / layout.name(at // SEGMENT)
         content = path.read_bytes()[: at % SEGMENT]
         content = flipped(content, len(content) - 16) if where == "behind a torn record" else content
@@ -221,8 +221,8 @@ def test_what_a_recycled_segment_held_is_no_record(killed: tuple[Server, list[Ls
         assert Wal(reader(wal), layout).end(start) == end
 
 
-def places(wal: Path, layout: Layout, positions: list[Lsn], *, torn: bool) -> Iterator[int]:
-    """Where the first record on a page begins: behind one that continues there, or behind the head of a segment."""
+def first_record_positions(wal: Path, layout: Layout, positions: list[Lsn], *, torn: bool) -> Iterator[int]:
+    """Positions of the first record on a page: after a continued record, or after a segment header."""
     for number in range(positions[0].position // SEGMENT + 2, positions[-1].position // SEGMENT):
         content = (wal / layout.name(number)).read_bytes()
         for page in range(PAGE, SEGMENT, PAGE) if torn else (0,):
@@ -233,7 +233,7 @@ def places(wal: Path, layout: Layout, positions: list[Lsn], *, torn: bool) -> It
                     yield number * SEGMENT + begin
 
 
-HEAD = ((2, 4), (8, 16), (16, 20))  # flags, address, bytes of a record that was begun before
+HEAD = ((2, 4), (8, 16), (16, 20))  # page header: xlp_info, xlp_pageaddr, xlp_rem_len
 
 
 def flipped(content: bytes, at: int) -> bytes:
@@ -250,14 +250,12 @@ DAMAGE: dict[str, Callable[[bytes, int], bytes]] = {
 
 
 @pytest.mark.parametrize("damage", DAMAGE.values(), ids=DAMAGE)
-def test_what_lies_beyond_damage_is_seen(
-    killed: tuple[Server, list[Lsn]], damage: Callable[[bytes, int], bytes]
-) -> None:
-    """Whole WAL that follows damage is not the end of another: the server has written it since."""
+def test_wal_beyond_damage_is_found(killed: tuple[Server, list[Lsn]], damage: Callable[[bytes, int], bytes]) -> None:
+    """Valid WAL after the damage is not left over from a recycled segment: the server wrote it later."""
     server, positions = killed
     layout = server.layout()
     last = server.waldump_ends(server.data / "pg_wal", positions[0])
-    newest = last.position // SEGMENT * SEGMENT  # what follows damage there may be damaged with it
+    newest = last.position // SEGMENT * SEGMENT  # damage in the last segment may leave no valid WAL after it
     with support.folder() as folder:
         wal = folder / "wal"
         shutil.copytree(server.data / "pg_wal", wal)
@@ -273,18 +271,18 @@ def test_what_lies_beyond_damage_is_seen(
                 path.write_bytes(left)
             found, end = Wal(reader(wal), layout), server.waldump_ends(wal, start)
             assert found.end(start) == last, f"damaged at {Lsn(where)}, from {start}"
-            assert end == last or not found.goes_on(end)  # else it was what a switch had left empty
+            assert end == last or not found.goes_on(end)  # or the damage hit the padding after a segment switch
             path.write_bytes(content)
 
 
-def test_damage_is_seen_although_the_next_segment_begins_within_a_long_record() -> None:
+def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
     with support.folder() as folder:
         server = Server(folder, max(support.available()))
         server.start()
         wal = server.data / "pg_wal"
         with server.connect() as link:
             before, left = 0, 0
-            while left < 20 * PAGE:  # of that record, at the head of the newest segment
+            while left < 20 * PAGE:  # bytes of that record at the start of the newest segment
                 row = link.execute("SELECT pg_logical_emit_message(true, 'x', repeat('y', 290000))::text").fetchone()
                 assert row
                 if (number := Lsn.parse(str(row[0])).position // SEGMENT) > before:
@@ -302,8 +300,8 @@ def test_damage_is_seen_although_the_next_segment_begins_within_a_long_record() 
 
 
 @pytest.mark.parametrize("major", [15, 18])
-def test_who_is_killed_while_it_writes_leaves_nothing_beyond_the_end(major: int) -> None:
-    """Also within a record of many pages, while others write theirs: that is no damage."""
+def test_crash_while_writing_leaves_no_wal_beyond_end(major: int) -> None:
+    """A crash within a multi-page record, while other backends write theirs, does not count as damage."""
     if major not in support.available():
         pytest.skip(f"PostgreSQL {major} is not on this machine")
     with support.folder() as folder:
@@ -315,25 +313,25 @@ def test_who_is_killed_while_it_writes_leaves_nothing_beyond_the_end(major: int)
                 link.execute("SELECT pg_reload_conf()")
                 row = link.execute("SELECT pg_current_wal_flush_lsn()::text").fetchone()
             assert row
-            writers = [threading.Thread(target=write_until_it_ends, args=(server,)) for _ in range(4)]
+            writers = [threading.Thread(target=write_until_killed, args=(server,)) for _ in range(4)]
             for writer in writers:
                 writer.start()
-            time.sleep(random.uniform(0.1, 0.5))  # not a wait: anywhere in what they write
-            end_at_once(server)
+            time.sleep(random.uniform(0.1, 0.5))  # not a wait: picks a random moment for the kill
+            kill_all_processes(server)
             for writer in writers:
                 writer.join()
             start, wal = Lsn.parse(str(row[0])), server.data / "pg_wal"
             assert Wal(reader(wal), server.layout()).end(start) == server.waldump_ends(wal, start)
 
 
-def write_until_it_ends(server: Server) -> None:
+def write_until_killed(server: Server) -> None:
     with suppress(psycopg.Error), server.connect() as link:
         while True:
             size = random.choice((100, 3000, 500_000))
             link.execute("SELECT pg_logical_emit_message(true, 'x', repeat('y', %s))", [size])
 
 
-def end_at_once(server: Server) -> None:
+def kill_all_processes(server: Server) -> None:
     postmaster = psutil.Process(int((server.data / "postmaster.pid").read_text().split()[0]))
     family = [postmaster, *postmaster.children(recursive=True)]
     for process in family:
@@ -342,7 +340,7 @@ def end_at_once(server: Server) -> None:
     (server.data / "postmaster.pid").unlink()
 
 
-def test_what_is_gone_is_told(killed: tuple[Server, list[Lsn]]) -> None:
+def test_missing_wal_raises_error(killed: tuple[Server, list[Lsn]]) -> None:
     server, positions = killed
     with pytest.raises(UnreadableWalError, match="is missing or damaged"):
         Wal(reader(server.data / "nowhere"), server.layout()).end(positions[0])
@@ -351,10 +349,10 @@ def test_what_is_gone_is_told(killed: tuple[Server, list[Lsn]]) -> None:
 
 
 @pytest.mark.quick
-def test_the_names_of_segments_follow_the_timelines() -> None:
+def test_segment_names_follow_timeline_history() -> None:
     from haop.model.server import Fork
 
     forks = (Fork(timeline=1, at=Lsn(5 * SEGMENT + 40)), Fork(timeline=2, at=Lsn(7 * SEGMENT)))
     layout = Layout(system=1, segment=SEGMENT, page=PAGE, timeline=3, forks=forks)
-    told = [name[:8] + name[-2:] for name in layout.names(Lsn(4 * SEGMENT), Lsn(8 * SEGMENT + 1))]
-    assert told == ["0000000104", "0000000205", "0000000206", "0000000307", "0000000308"]
+    names = [name[:8] + name[-2:] for name in layout.names(Lsn(4 * SEGMENT), Lsn(8 * SEGMENT + 1))]
+    assert names == ["0000000104", "0000000205", "0000000206", "0000000307", "0000000308"]

@@ -1,4 +1,4 @@
-"""The smallest engine: one server, which nothing replaces. The other nodes stay unused."""
+"""The smallest engine: one server without failover. The other nodes stay unused."""
 
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext

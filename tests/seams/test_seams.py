@@ -1,4 +1,4 @@
-"""A new engine and a new sidecar need no change of haop: both are named in their registries, and nowhere else."""
+"""A new engine or sidecar needs only an entry in its registry, and no other change to haop."""
 
 import json
 import re
@@ -31,17 +31,17 @@ def registered() -> Iterator[None]:
 
 @only_local
 @pytest.mark.usefixtures("registered")
-def test_an_engine_and_a_sidecar_of_another_run_as_processes(folder: Path, runtime: str) -> None:
-    go_through_every_command(folder, runtime)
+def test_custom_engine_and_sidecar_run_as_processes(folder: Path, runtime: str) -> None:
+    run_every_command(folder, runtime)
 
 
 @only_compose
 @pytest.mark.usefixtures("registered")
-def test_an_engine_and_a_sidecar_of_another_run_as_containers(folder: Path, runtime: str) -> None:
-    go_through_every_command(folder, runtime)
+def test_custom_engine_and_sidecar_run_as_containers(folder: Path, runtime: str) -> None:
+    run_every_command(folder, runtime)
 
 
-def go_through_every_command(folder: Path, runtime: str) -> None:
+def run_every_command(folder: Path, runtime: str) -> None:
     root = folder / "shop"
 
     def haop(*arguments: str, code: int = 0) -> str:

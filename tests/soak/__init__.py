@@ -1,1 +1,1 @@
-"""Random histories on real servers: what happens to a cluster is drawn from a seed, and judged by promises alone."""
+"""Random fault histories on real servers: a seed determines the events, and only invariants judge the result."""

@@ -1,8 +1,8 @@
-"""Clients in a process of their own, which know nothing of haop: they write rows, or watch who is out of recovery.
+"""Plain psycopg clients in a separate process: they write rows, or poll which nodes are out of recovery.
 
-Run as `python -m tests.soak.client writers|observer FILE`. Standard input says where the nodes are, as JSON; when it
-ends, so does the process. What a client has seen is in FILE before the client goes on, a line for each: the machine
-does not fail in these histories, so a line that is written survives.
+Run as `python -m tests.soak.client writers|observer FILE`. Standard input gives the nodes' ports and the login as
+JSON; the process exits at end of input. A client appends each observation to FILE as one line before it continues.
+The machine never crashes in these histories, so a written line survives.
 """
 
 import itertools
@@ -27,11 +27,11 @@ _INSERT = (
 )
 _ASK = "SELECT pg_is_in_recovery(), pg_postmaster_start_time()::text"
 Link = psycopg.Connection[tuple[Any, ...]]
-Say = Callable[[dict[str, Any]], None]
+Recorder = Callable[[dict[str, Any]], None]
 
 
-class Patient(psycopg.Connection[tuple[Any, ...]]):
-    """Waits so long for an answer, and no longer: a frozen server keeps its sockets and says nothing."""
+class TimeoutConnection(psycopg.Connection[tuple[Any, ...]]):
+    """A connection with a timeout for every answer: a frozen server persistent its sockets open and never replies."""
 
     seconds = 2.0
 
@@ -39,13 +39,13 @@ class Patient(psycopg.Connection[tuple[Any, ...]]):
         try:
             return super().wait(gen, interval, timeout=self.seconds if timeout is None else timeout)
         except psycopg.OperationalError as error:
-            if not error.sqlstate:  # the server said nothing
+            if not error.sqlstate:  # no reply from the server
                 self.close()
             raise
 
 
-def write(say: Say, numbers: Iterator[int], connect: Callable[[], Link], *, keeps: bool) -> NoReturn:
-    """Insert rows one after the other for ever; one that keeps its connection stays with a server that refuses."""
+def write(record: Recorder, numbers: Iterator[int], connect: Callable[[], Link], *, persistent: bool) -> NoReturn:
+    """Insert rows forever. With `persistent`, stay connected to a server that has become read-only."""
     link: Link | None = None
     while True:
         time.sleep(_PACE_SECONDS * random.uniform(0.5, 1.5))
@@ -54,9 +54,9 @@ def write(say: Say, numbers: Iterator[int], connect: Callable[[], Link], *, keep
             number, sent = next(numbers), time.monotonic()
             node, timeline, lsn = _answer(link.execute(_INSERT, (number, _PAD)))
             at = time.monotonic()
-            say({"number": number, "node": node, "timeline": timeline, "lsn": lsn, "sent": sent, "at": at})
+            record({"number": number, "node": node, "timeline": timeline, "lsn": lsn, "sent": sent, "at": at})
         except errors.ReadOnlySqlTransaction:
-            if not keeps:
+            if not persistent:
                 _close(link)
                 link = None
             time.sleep(_REFUSED_SECONDS)
@@ -66,8 +66,8 @@ def write(say: Say, numbers: Iterator[int], connect: Callable[[], Link], *, keep
             time.sleep(_REFUSED_SECONDS)
 
 
-def watch(say: Say, node: str, connect: Callable[[], Link]) -> NoReturn:
-    """Tell each time that a server says it is out of recovery."""
+def watch(record: Recorder, node: str, connect: Callable[[], Link]) -> NoReturn:
+    """Record each time that a server reports that it is out of recovery."""
     link: Link | None = None
     while True:
         time.sleep(_WATCH_SECONDS)
@@ -76,7 +76,7 @@ def watch(say: Say, node: str, connect: Callable[[], Link]) -> NoReturn:
             begun = time.monotonic()
             standby, started = _answer(link.execute(_ASK))
             if not standby:
-                say({"node": node, "started": started, "begun": begun, "ended": time.monotonic()})
+                record({"node": node, "started": started, "begun": begun, "ended": time.monotonic()})
         except psycopg.Error:
             _close(link)
             link = None
@@ -94,32 +94,35 @@ def _close(link: Link | None) -> None:
 
 
 def main(role: str, path: str) -> None:
-    """Start a thread for each client, and end with standard input."""
-    told = json.loads(sys.stdin.readline())
-    ports: dict[str, int] = told["ports"]
+    """Start a thread for each client, and exit at the end of standard input."""
+    config = json.loads(sys.stdin.readline())
+    ports: dict[str, int] = config["ports"]
     file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
-    def say(line: dict[str, Any]) -> None:
+    def record(line: dict[str, Any]) -> None:
         os.write(file, (json.dumps(line) + "\n").encode())
 
     def to(names: list[str], kind: type[Link], session: str = "any") -> Callable[[], Link]:
         hosts, numbers = ",".join("127.0.0.1" for _ in names), ",".join(str(ports[name]) for name in names)
-        parameters = {**told["login"], "host": hosts, "port": numbers, "target_session_attrs": session}
+        parameters = {**config["login"], "host": hosts, "port": numbers, "target_session_attrs": session}
         parameters = {**parameters, "application_name": "haop test"}  # else its writes to standbys are a finding
         return lambda: kind.connect(**parameters, autocommit=True, connect_timeout=2, gssencmode="disable")
 
     threads: list[threading.Thread] = []
     if role == "observer":
         threads += [
-            threading.Thread(target=watch, args=(say, name, to([name], Patient)), daemon=True) for name in ports
+            threading.Thread(target=watch, args=(record, name, to([name], TimeoutConnection)), daemon=True)
+            for name in ports
         ]
     else:
         rows = itertools.count(1)
-        clients = [(to(list(ports), Patient, "read-write"), False) for _ in range(_APPLICATIONS)]
-        # Straight at each node, and as patient as it takes: what a node answers once it thaws counts, too.
+        clients = [(to(list(ports), TimeoutConnection, "read-write"), False) for _ in range(_APPLICATIONS)]
+        # One direct client per node, without a timeout: a commit that a node acknowledges after a freeze counts too.
         clients += [(to([name], psycopg.Connection), True) for name in ports]
-        for connect, keeps in clients:
-            work = threading.Thread(target=write, args=(say, rows, connect), kwargs={"keeps": keeps}, daemon=True)
+        for connect, persistent in clients:
+            work = threading.Thread(
+                target=write, args=(record, rows, connect), kwargs={"persistent": persistent}, daemon=True
+            )
             threads.append(work)
     for thread in threads:
         thread.start()

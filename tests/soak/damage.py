@@ -1,4 +1,4 @@
-"""What somebody can do to the data of a node that does not run: flip bytes in its WAL, start its volume elsewhere."""
+"""Faults on the data of a stopped node: corrupt its WAL, or start its volume in another container."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ _MESSAGES = "SELECT pg_logical_emit_message(false, 'soak', repeat('x', 7000)) FR
 
 
 def damage(cluster: Cluster, node: str) -> str:
-    """Kill the primary with WAL that it has sent to nobody, damaged in its middle; says what was done."""
+    """Kill the primary and corrupt the middle of WAL that it has not sent to any standby; return a description."""
     try:
         received, begin, end = _unsent(cluster, node)
         middle = (begin.position + end.position) // 2 // _PAGE * _PAGE
@@ -34,7 +34,7 @@ def damage(cluster: Cluster, node: str) -> str:
 
 
 def _unsent(cluster: Cluster, node: str) -> tuple[Lsn, Lsn, Lsn]:
-    """Let it write what no standby receives: how far these are, and from where to where the WAL is that only it has."""
+    """Write WAL that no standby receives; return the standbys' receive LSN, and the start and end of that WAL."""
     standbys = [other.name for other in cluster.project.spec.nodes if other.name != node]
     _stop_senders(cluster, node)
     received = max(_position(cluster, standby, "pg_last_wal_receive_lsn()") for standby in standbys)
@@ -50,10 +50,10 @@ def _unsent(cluster: Cluster, node: str) -> tuple[Lsn, Lsn, Lsn]:
 
 
 def run_volume(cluster: Cluster, node: str) -> str:
-    """Start a server on the data of a stopped container in another, with no script of haop's; its name."""
+    """Start PostgreSQL on a stopped node's volume in a new container, without haop's script; return its name."""
     stray = f"{stacks.container(cluster, node)}-stray"
     runtime = support.containers(cluster)
-    stacks.ask("rm", "--force", stray)  # of an earlier event
+    stacks.ask("rm", "--force", stray)  # left by an earlier event
     stacks.docker(
         "run",
         "--detach",
@@ -76,7 +76,7 @@ def run_volume(cluster: Cluster, node: str) -> str:
 
 
 def _stop_senders(cluster: Cluster, node: str) -> None:
-    """All of them; one that has just ended has another in its place soon."""
+    """Freeze all WAL senders, including any that replace one that has just exited."""
     stopped: set[int] = set()
     while left := {int(str(row[0])) for row in support.sql(cluster, node, _SENDERS)} - stopped:
         for pid in left:

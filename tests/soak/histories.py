@@ -1,4 +1,4 @@
-"""Which histories there are: a seed gives the cluster, what happens to it, and when. Pure."""
+"""Generate fault histories: a seed determines the cluster, the events and their timing. Pure functions."""
 
 import random
 from collections.abc import Iterator, Sequence
@@ -7,14 +7,14 @@ from enum import StrEnum
 
 
 class Kind(StrEnum):
-    """What can happen. The comment says where the runtimes differ."""
+    """The kinds of events. The comments note where the runtimes differ."""
 
     KILL = "kill"
-    STOP = "stop"  # by somebody else than haop: SIGINT, `docker stop`
+    STOP = "stop"  # not by haop: SIGINT, `docker stop`
     FREEZE = "freeze"
-    THAW = "thaw"  # of everything that is frozen or cut off, the guard too
-    PARTITION = "partition"  # Compose: processes of one machine have no network between them
-    FULL_DISK = "full-disk"  # root alone makes file systems
+    THAW = "thaw"  # of everything that is frozen or partitioned, including the guard
+    PARTITION = "partition"  # Compose only: local processes cannot be partitioned
+    FULL_DISK = "full-disk"  # needs root, to create file systems
     DAMAGE = "damage"  # within the WAL that no standby has; valid pages follow
     HAND_RESTART = "hand-restart"  # `pg_ctl restart`, `docker restart`
     HAND_START = "hand-start"  # of a data directory that is fenced: `pg_ctl start`, `docker run` of its volume
@@ -24,8 +24,8 @@ class Kind(StrEnum):
     UP = "up"
     SWITCHOVER = "switchover"
     RESTART = "restart"
-    HOLD = "hold"  # a report on a standby holds replay, for as long as it likes
-    DOUBLE = "double"  # the primary is killed, and within two seconds the one that replaced it
+    HOLD = "hold"  # a query on a standby blocks replay indefinitely
+    DOUBLE = "double"  # the primary is killed, and its successor within two seconds
 
 
 _PRIMARY, _STANDBY = "primary", "standby"
@@ -48,11 +48,11 @@ _MAJORS = (15, 18)
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something that happens to whichever node has that role then; and how long it is until the next."""
+    """An event on the node that has the given role at that time, and the pause before the next event."""
 
     kind: Kind
-    on: str  # "primary", "standby", or "" where no node is meant
-    pause: float  # seconds; of a double failover, until the second
+    on: str  # "primary", "standby", or "" if the event has no target node
+    pause: float  # seconds; for a double failover, the time until the second kill
 
     def __str__(self) -> str:
         return f"{self.kind}{f' {self.on}' if self.on else ''} +{self.pause:g}"
@@ -60,7 +60,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """A cluster and what happens to it."""
+    """A cluster's configuration and a sequence of events."""
 
     seed: int
     runtime: str
@@ -68,31 +68,30 @@ class History:
     durability: str
     major: int
     events: tuple[Event, ...]
-    kept: tuple[int, ...]  # which of the seed's events these are
+    kept: tuple[int, ...]  # indexes into the seed's full list of events
 
     @property
     def name(self) -> str:
-        """What `HAOP_SOAK_HISTORY` takes to repeat it."""
+        """The value of `HAOP_SOAK_HISTORY` that repeats this history."""
         return f"{self.seed}:{','.join(map(str, self.kept))}"
 
     def has(self, kind: Kind) -> bool:
-        """Whether such a thing happens in it."""
         return any(event.kind is kind for event in self.events)
 
 
 def drawn(seed: int, kinds: Sequence[Kind] = tuple(Kind), longest: int = 6) -> History:
-    """The history of a seed: every second one on Compose.
+    """Generate the history of a seed; odd seeds run on Compose.
 
     Args:
         seed: any number.
-        kinds: what may happen in it.
-        longest: the most events.
+        kinds: the kinds of events to choose from.
+        longest: the maximum number of events.
     """
     runtime = ("local", "compose")[seed % 2]
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     possible = [kind for kind in kinds if runtime == "compose" or kind is not Kind.PARTITION]
-    nodes, durability, major = dice.choice((2, 3)), dice.choice(("async", "sync")), dice.choice(_MAJORS)
-    events = tuple(_event(dice, possible) for _ in range(dice.randint(3, longest)))
+    nodes, durability, major = rng.choice((2, 3)), rng.choice(("async", "sync")), rng.choice(_MAJORS)
+    events = tuple(_event(rng, possible) for _ in range(rng.randint(3, longest)))
     return History(
         seed=seed,
         runtime=runtime,
@@ -105,7 +104,7 @@ def drawn(seed: int, kinds: Sequence[Kind] = tuple(Kind), longest: int = 6) -> H
 
 
 def named(text: str) -> History:
-    """The history that `History.name` names.
+    """The history with the given `History.name`.
 
     >>> named("17:0,2").kept
     (0, 2)
@@ -116,18 +115,18 @@ def named(text: str) -> History:
 
 
 def only(whole: History, kept: tuple[int, ...]) -> History:
-    """That history with some of its events alone; the numbers are those of the seed's."""
+    """The history with only the events in `kept`, which are indexes into the seed's full list."""
     events = tuple(event for number, event in zip(whole.kept, whole.events, strict=True) if number in kept)
     return replace(whole, events=events, kept=kept)
 
 
 def shorter(history: History) -> Iterator[History]:
-    """The same without one of its events, each in turn."""
+    """Yield each variant of the history that has one event less."""
     for gone in history.kept:
         if rest := tuple(number for number in history.kept if number != gone):
             yield only(history, rest)
 
 
-def _event(dice: random.Random, possible: Sequence[Kind]) -> Event:
-    kind = dice.choice(possible)
-    return Event(kind, dice.choice(_TARGETS.get(kind, ("",))), dice.choice(_PAUSES))
+def _event(rng: random.Random, possible: Sequence[Kind]) -> Event:
+    kind = rng.choice(possible)
+    return Event(kind, rng.choice(_TARGETS.get(kind, ("",))), rng.choice(_PAUSES))

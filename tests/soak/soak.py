@@ -1,4 +1,4 @@
-"""One history, from an empty folder to a verdict; and the same with fewer events, where a promise was not kept."""
+"""Run one history from an empty directory to a verdict, and shrink it if it violates an invariant."""
 
 import json
 import subprocess
@@ -21,14 +21,14 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.disks import small_disks
-from tests.soak import healing, judging
+from tests.soak import invariants, repair_hints
 from tests.soak.histories import History, Kind, shorter
-from tests.soak.judging import Ack, Gap, Problem, Sighting
+from tests.soak.invariants import Ack, Gap, Problem, Sighting
 from tests.soak.stage import Stage
 from tests.support import Quiet
 
-# An operator who sees the same findings for so long does what they say; without a guard, sooner.
-_ITSELF_SECONDS, _NO_GUARD_SECONDS, _LONGEST_SECONDS = 45.0, 8.0, 300.0
+# Seconds of unchanged findings before the simulated operator follows their hints; shorter without a guard.
+_GUARD_SECONDS, _NO_GUARD_SECONDS, _LONGEST_SECONDS = 45.0, 8.0, 300.0
 _COMMANDS = 4
 _SHRINKS = 6
 _ROOT = Path(__file__).parents[2]
@@ -36,20 +36,20 @@ _ROOT = Path(__file__).parents[2]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """What became of a history."""
+    """The result of one history."""
 
     history: History
     problems: tuple[Problem, ...]
     acknowledged: int
     lost: int
     gaps: tuple[Gap, ...]
-    healed: tuple[str, ...]  # commands that haop named; none: by itself
+    healed: tuple[str, ...]  # commands that were run from haop's hints; empty if the cluster recovered by itself
     seconds: float
     log: tuple[str, ...]
 
     @property
-    def word(self) -> str:
-        """ "held", or which promises were not."""
+    def verdict(self) -> str:
+        """The kinds of violated invariants, or "held" if there are none."""
         return " ".join(sorted({problem.kind for problem in self.problems})) or "held"
 
     def line(self) -> str:
@@ -64,7 +64,7 @@ class Outcome:
                 "major": history.major,
                 "events": [str(event) for event in history.events],
                 "kept": history.kept,
-                "outcome": self.word,
+                "outcome": self.verdict,
                 "problems": [problem.message for problem in self.problems],
                 "acknowledged": self.acknowledged,
                 "lost": self.lost,
@@ -77,7 +77,7 @@ class Outcome:
 
 
 def run(history: History, *, calm: bool = False) -> Outcome:
-    """Let it happen; calm: each event to a cluster that is whole again."""
+    """Run a history; with `calm`, wait for a healthy cluster after each event."""
     parameters = {"max_standby_streaming_delay": "-1"} if history.has(Kind.HOLD) else {}
     begun = time.monotonic()
     with support.folder() as folder, ExitStack() as opened:
@@ -100,13 +100,13 @@ def run(history: History, *, calm: bool = False) -> Outcome:
 
 
 def shrunk(outcome: Outcome, note: Any = print) -> Outcome:
-    """The shortest history found that breaks the same promise. So many runs, and no more."""
+    """The shortest history found, within a limited number of runs, that violates the same invariant."""
     tried = 0
     while tried < _SHRINKS:
         for history in shorter(outcome.history):
             tried += 1
             note(f"without one more: {history.name}")
-            if (again := run(history)).word == outcome.word:
+            if (again := run(history)).verdict == outcome.verdict:
                 outcome = again
                 break
             if tried == _SHRINKS:
@@ -128,7 +128,7 @@ class _Run:
         self._healed: list[str] = []
 
     def outcome(self, begun: float, *, calm: bool) -> Outcome:
-        """Play it and judge it."""
+        """Play the events and check the invariants."""
         self._make_tables()
         with self._client("writers") as written, self._client("observer") as seen:
             self._await_writes(written)
@@ -136,15 +136,15 @@ class _Run:
                 self._stage.play(event)
                 if calm:
                     self._settle(written)
-            whole = self._settle(written)
+            healthy = self._settle(written)
         acks = [Ack(**{**line, "lsn": Lsn.parse(line["lsn"])}) for line in _lines(written)]
         gaps = self._gaps()
-        missing = self._judge_rows(acks, gaps) if whole else []
-        self._problems += judging.judge_split(acks)
-        self._problems += judging.judge_overlap(Sighting(**line) for line in _lines(seen))
+        missing = self._judge_rows(acks, gaps) if healthy else []
+        self._problems += invariants.judge_split(acks)
+        self._problems += invariants.judge_overlap(Sighting(**line) for line in _lines(seen))
         self._require_no_traceback()
         if self._problems or self._healed:
-            self._tell_all()
+            self._log_diagnostics()
         return Outcome(
             history=self._history,
             problems=tuple(self._problems),
@@ -164,14 +164,14 @@ class _Run:
 
     @contextmanager
     def _client(self, role: str) -> Iterator[Path]:
-        """A process of clients, for as long as this is open; the file with what it saw."""
+        """Run a client process for the duration of the context; yield the file with its observations."""
         path, spec, login = self._folder / role, self._cluster.project.spec, self._cluster.accounts.application
         parameters = {key: str(value) for key, value in login.parameters().items()}
-        told = {"ports": {node.name: node.port for node in spec.nodes}, "login": parameters}
+        config = {"ports": {node.name: node.port for node in spec.nodes}, "login": parameters}
         argv = (sys.executable, "-m", "tests.soak.client", role, str(path))
         with subprocess.Popen(argv, stdin=subprocess.PIPE, text=True, cwd=_ROOT) as process:
             assert process.stdin
-            process.stdin.write(json.dumps(told) + "\n")
+            process.stdin.write(json.dumps(config) + "\n")
             process.stdin.flush()
             try:
                 yield path
@@ -181,7 +181,7 @@ class _Run:
                 process.wait(30)
 
     def _await_writes(self, written: Path) -> None:
-        """Rows are acknowledged, now."""
+        """Wait until new rows are acknowledged."""
         now = time.monotonic()
         try:
             wait_until(
@@ -194,54 +194,56 @@ class _Run:
             self._problems.append(Problem("no-writes", "no client can write though all is well"))
 
     def _settle(self, written: Path) -> bool:
-        """Nothing is broken any more, and the cluster is whole."""
-        self._stage.make_good()
+        """Clear all faults; return whether the cluster then becomes healthy."""
+        self._stage.clear_faults()
         self._require_a_guard()
-        if not self._is_mended():
+        if not self._is_repaired():
             return False
         self._await_writes(written)
         return True
 
-    def _is_mended(self) -> bool:
-        """The cluster becomes whole by itself, or by what haop says."""
-        if self._is_whole():
+    def _is_repaired(self) -> bool:
+        """Whether the cluster becomes healthy, by itself or through the commands in haop's hints."""
+        if self._is_healthy():
             return True
         queue: list[tuple[str, ...]] = []
         misled: list[str] = []
         for _ in range(_COMMANDS):
             _, shown = self._stage.status()
-            self._stage.say(f"status: {[(f['code'], f['message'], f['hint']) for f in shown.get('findings', [])]}")
-            queue = queue or healing.named(shown.get("findings", []), self._stage.names)
+            self._stage.record(f"status: {[(f['code'], f['message'], f['hint']) for f in shown.get('findings', [])]}")
+            queue = queue or repair_hints.from_findings(shown.get("findings", []), self._stage.names)
             if not queue:
                 break
             words = queue.pop(0)
             code, printed = self._stage.command(*words)
             self._healed.append(f"{' '.join(words)}: {code}")
             if code == 0:
-                queue = []  # it has changed what there is to do
+                queue = []  # the command has changed the findings
             else:
-                hints = healing.commands(printed.partition("hint:")[2], self._stage.names)
+                hints = repair_hints.commands(printed.partition("hint:")[2], self._stage.names)
                 queue = [*(command for command in hints if command != words), *queue]
             misled += [f"{' '.join(words)}: {printed.strip().splitlines()[-2:]}"] if code == 1 else []
-            if self._is_whole():
-                self._problems += [Problem("misled", f"what haop named does not help: {told}") for told in misled]
+            if self._is_healthy():
+                self._problems += [Problem("misled", f"what haop named does not help: {summary}") for summary in misled]
                 return True
         code, shown = self._stage.status()
-        told = "; ".join(f"{found['code']}: {found['message']}" for found in shown.get("findings", []))
-        self._problems.append(Problem("unhealthy", f"status {code} after {self._healed or 'nothing to try'}: {told}"))
+        summary = "; ".join(f"{found['code']}: {found['message']}" for found in shown.get("findings", []))
+        self._problems.append(
+            Problem("unhealthy", f"status {code} after {self._healed or 'nothing to try'}: {summary}")
+        )
         return False
 
-    def _is_whole(self) -> bool:
-        """Healthy, as haop says and as the nodes themselves say; given up once nothing has changed for so long."""
+    def _is_healthy(self) -> bool:
+        """Wait until haop and the nodes both show a healthy cluster; return False if the findings stop changing."""
         guarded = guarding.running_guard(self._cluster.project) is not None
-        seconds = _ITSELF_SECONDS if guarded else _NO_GUARD_SECONDS
+        seconds = _GUARD_SECONDS if guarded else _NO_GUARD_SECONDS
         shown, since = "", time.monotonic()
         until = since + _LONGEST_SECONDS
         while (now := time.monotonic()) < until and now - since < seconds:
             health, codes = self._health()
             roles = [False, *[True] * (self._history.nodes - 1)]
             if health is Health.HEALTHY and self._roles() == roles and self._stage.status()[0] == 0:
-                self._stage.say("whole")
+                self._stage.record("healthy")
                 return True
             if codes != shown:
                 shown, since = codes, now
@@ -249,7 +251,7 @@ class _Run:
         return False
 
     def _health(self) -> tuple[Health | None, str]:
-        """As `haop status` has it, and its findings, without a process for each look."""
+        """The health and findings of `haop status`, without starting a process for each poll."""
         try:
             seen = status.observe(self._cluster)
         except HaopError as error:
@@ -261,22 +263,22 @@ class _Run:
         return sorted(role for role in roles if role is not None)
 
     def _gaps(self) -> tuple[Gap, ...]:
-        """All that haop has said is missing: in its trail, and in what its commands printed."""
+        """All WAL that haop reported as missing, in the audit trail or in command output."""
         said = [event.detail or "" for event in self._cluster.project.events()]
         said += [path.read_text(errors="replace") for path in self._stage.outputs]
-        return tuple(dict.fromkeys(gap for text in said for gap in judging.told(text)))
+        return tuple(dict.fromkeys(gap for text in said for gap in invariants.reported_gaps(text)))
 
     def _judge_rows(self, acks: list[Ack], gaps: tuple[Gap, ...]) -> list[Ack]:
         [primary] = self._stage.primaries()
         self._await_replay(primary)
         rows = {name: {row[0] for row in self._stage.ask(name, "SELECT id FROM soak")} for name in self._stage.names}
-        missing = judging.lost(acks, rows[primary])
-        self._problems += judging.judge_loss(missing, gaps)
-        self._problems += judging.judge_copies(rows, primary)
+        missing = invariants.lost(acks, rows[primary])
+        self._problems += invariants.judge_loss(missing, gaps)
+        self._problems += invariants.judge_copies(rows, primary)
         return missing
 
     def _await_replay(self, primary: str) -> None:
-        """Every standby has replayed all that there is: no client writes any more."""
+        """Wait until every standby has replayed all WAL; the clients have stopped writing."""
         [(end,)] = self._stage.ask(primary, "SELECT pg_current_wal_insert_lsn()::text")
         for name in self._stage.names:
             if name != primary:
@@ -288,7 +290,7 @@ class _Run:
 
     def _require_a_guard(self) -> None:
         if self._stage.guard_spared and guarding.running_guard(self._cluster.project) is None:
-            self._problems.append(Problem("guard", "the guard has ended, and nobody ended it"))
+            self._problems.append(Problem("guard", "the guard exited unexpectedly"))
 
     def _require_no_traceback(self) -> None:
         log = self._cluster.project.state / "guard" / "log"
@@ -296,8 +298,8 @@ class _Run:
             if "Traceback (most recent call last)" in (text := path.read_text(errors="replace")):
                 self._problems.append(Problem("traceback", f"{path.name}: {text[text.index('Traceback') :][-1500:]}"))
 
-    def _tell_all(self) -> None:
-        """What there is to see, into the log."""
+    def _log_diagnostics(self) -> None:
+        """Add the audit trail, the guard's log and the command output to the log."""
         self._stage.log += [str(event) for event in self._cluster.project.events()]
         log = self._cluster.project.state / "guard" / "log"
         self._stage.log += log.read_text(errors="replace").splitlines()[-60:] if log.exists() else []
@@ -306,11 +308,11 @@ class _Run:
         try:
             support.print_logs(self._cluster)
         except HaopError as error:
-            self._stage.say(f"no logs: {error.message}")
+            self._stage.record(f"no logs: {error.message}")
 
 
 def _lines(path: Path) -> list[dict[str, Any]]:
-    """The lines of a client that are whole."""
+    """The complete lines of a client's file."""
     if not path.exists():
         return []
     return [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]

@@ -1,4 +1,4 @@
-"""What happens to a cluster: each event on real servers, and everything that was broken made good at the end."""
+"""Inject the events of a history into real servers, and clear all faults at the end."""
 
 import json
 import os
@@ -24,7 +24,7 @@ from tests import support
 from tests.compose import stacks
 from tests.disks import clear, fill
 from tests.soak import damage
-from tests.soak.client import Patient
+from tests.soak.client import TimeoutConnection
 from tests.soak.histories import Event, Kind
 
 if TYPE_CHECKING:
@@ -36,20 +36,20 @@ _FULL_SECONDS = 8.0
 
 
 class Stage:
-    """A cluster, and what has been done to it."""
+    """A cluster and the faults that have been injected into it."""
 
     def __init__(self, cluster: Cluster, where: Path) -> None:
         self.cluster = cluster
         self.names = [node.name for node in cluster.project.spec.nodes]
-        self.log: list[str] = []  # what happened, in a line each
-        self.outputs: list[Path] = []  # what commands printed
+        self.log: list[str] = []  # one line per event
+        self.outputs: list[Path] = []  # files with the output of commands
         self.guard_spared = True
         self._where = where
         self._begun = time.monotonic()
         self._primary = self.names[0]
         self._full: set[str] = set()
         self._strays: list[str] = []
-        self._reports: list[Patient] = []
+        self._reports: list[TimeoutConnection] = []
         self._frozen_guards: list[int] = []
         self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
         self._acts: dict[Kind, Callable[[str, float], object]] = {
@@ -66,25 +66,25 @@ class Stage:
             Kind.GUARD_FREEZE: self._guard_freeze,
             Kind.HOLD: self._hold,
             Kind.DOUBLE: self._double,
-            Kind.FAILOVER: lambda *_: self.begin("failover", "--yes"),
-            Kind.UP: lambda *_: self.begin("up", "--yes"),
-            Kind.SWITCHOVER: lambda *_: self.begin("switchover", "--yes"),
-            Kind.RESTART: lambda node, _: self.begin("restart", node, "--yes"),
+            Kind.FAILOVER: lambda *_: self.spawn("failover", "--yes"),
+            Kind.UP: lambda *_: self.spawn("up", "--yes"),
+            Kind.SWITCHOVER: lambda *_: self.spawn("switchover", "--yes"),
+            Kind.RESTART: lambda node, _: self.spawn("restart", node, "--yes"),
         }
 
     def play(self, event: Event) -> None:
-        """Let it happen to the node that it means now, and wait until it is time for the next."""
-        node = self._meant(event.on)
-        self.say(f"{event.kind} {node}".strip())
+        """Inject an event on the node that currently has its role, then wait for the event's pause."""
+        node = self._node_with_role(event.on)
+        self.record(f"{event.kind} {node}".strip())
         try:
             self._acts[event.kind](node, event.pause)
-        except (HaopError, psycopg.Error, OSError) as error:  # what has happened before may have made it impossible
-            self.say(f"{event.kind} came to nothing: {str(error).splitlines()[0] if str(error) else error!r}")
+        except (HaopError, psycopg.Error, OSError) as error:  # an earlier fault may have made this event impossible
+            self.record(f"{event.kind} came to nothing: {str(error).splitlines()[0] if str(error) else error!r}")
         if event.kind is not Kind.DOUBLE:
             time.sleep(event.pause)
 
-    def make_good(self) -> None:
-        """Nothing is frozen, cut off or full any more; every command has ended."""
+    def clear_faults(self) -> None:
+        """Undo all freezes, partitions and full disks, and wait for all commands to exit."""
         self._thaw("", 0)
         for stray in self._strays:
             stacks.ask("rm", "--force", stray)
@@ -92,24 +92,24 @@ class Stage:
             report.close()
         for node in sorted(self._full):
             clear(self.cluster, node)
-        for told, command in self._running:
+        for label, command in self._running:
             try:
-                self.say(f"haop {told}: {command.wait(_COMMAND_SECONDS)}")
+                self.record(f"haop {label}: {command.wait(_COMMAND_SECONDS)}")
             except subprocess.TimeoutExpired:
                 command.kill()
                 command.wait()
-                self.say(f"haop {told}: no end in {_COMMAND_SECONDS:g} s")
+                self.record(f"haop {label}: no end in {_COMMAND_SECONDS:g} s")
         self._full.clear()
         for done in (self._strays, self._reports, self._running):
             done.clear()
 
-    def begin(self, *arguments: str) -> "subprocess.Popen[bytes]":
-        """Start a command of haop beside everything else."""
-        told = " ".join(arguments)
+    def spawn(self, *arguments: str) -> "subprocess.Popen[bytes]":
+        """Start a haop command in the background."""
+        label = " ".join(arguments)
         output = self._where / f"command-{len(self.outputs)}"
         self.outputs.append(output)
         with output.open("wb") as file:
-            file.write(f"$ haop {told}\n".encode())
+            file.write(f"$ haop {label}\n".encode())
             file.flush()
             command = subprocess.Popen(
                 (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), *arguments),
@@ -117,12 +117,12 @@ class Stage:
                 stdout=file,
                 stderr=file,
             )
-        self._running.append((told, command))
+        self._running.append((label, command))
         return command
 
     def command(self, *arguments: str) -> tuple[int, str]:
-        """Run a command of haop to its end: its exit code (-1: none), and what it printed."""
-        command = self.begin(*arguments)
+        """Run a haop command; return its exit code (-1 after a timeout) and its output."""
+        command = self.spawn(*arguments)
         self._running.pop()
         try:
             code = command.wait(_COMMAND_SECONDS)
@@ -130,11 +130,11 @@ class Stage:
             command.kill()
             command.wait()
             code = -1
-        self.say(f"haop {' '.join(arguments)}: {code}")
+        self.record(f"haop {' '.join(arguments)}: {code}")
         return code, self.outputs[-1].read_text(errors="replace")
 
     def status(self) -> tuple[int, dict[str, Any]]:
-        """`haop status --json`: its exit code, and what it printed."""
+        """Return the exit code and the document of `haop status --json`."""
         argv = (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), "status", "--json")
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, stdin=subprocess.DEVNULL)
         if not done.stdout.strip():
@@ -146,16 +146,16 @@ class Stage:
         return done.returncode, found
 
     def primaries(self) -> list[str]:
-        """Nodes that say they are out of recovery; what does not answer is none."""
+        """The nodes that answer and are out of recovery."""
         return [name for name in self.names if self.is_standby(name) is False]
 
     def is_standby(self, name: str) -> bool | None:
-        """What a server says; None where it says nothing."""
+        """The result of pg_is_in_recovery(), or None if the node does not answer."""
         rows = self.ask(name, "SELECT pg_is_in_recovery()")
         return bool(rows[0][0]) if rows else None
 
     def ask(self, name: str, statement: str) -> list[tuple[Any, ...]]:
-        """Rows of a node, as the application; none where it does not answer."""
+        """Query a node as the application; return no rows if the node does not answer."""
         spec, login = self.cluster.project.spec, self.cluster.accounts.application
         where = Login(user=login.user, password=login.password, database=spec.database, ca=login.ca)
         try:
@@ -164,11 +164,11 @@ class Stage:
         except (HaopError, psycopg.Error):
             return []
 
-    def say(self, text: str) -> None:
-        """A line of what happened, with its time."""
+    def record(self, text: str) -> None:
+        """Add a line with a timestamp to the log."""
         self.log.append(f"{time.monotonic() - self._begun:7.2f} {text}")
 
-    def _meant(self, role: str) -> str:
+    def _node_with_role(self, role: str) -> str:
         if not role:
             return ""
         if found := self.primaries():
@@ -209,14 +209,14 @@ class Stage:
         self._full.add(node)
         fill(self.cluster, node)
         until = time.monotonic() + _FULL_SECONDS
-        with suppress(HaopError, psycopg.Error):  # each call needs another segment, until there is no room for one
+        with suppress(HaopError, psycopg.Error):  # each call needs another segment, until the disk is full
             while node in self.primaries() and time.monotonic() < until:
                 support.sql(self.cluster, node, "SELECT pg_logical_emit_message(false, 'soak', 'x'), pg_switch_wal()")
 
     def _damage(self, node: str, _: float) -> None:
         self.command("guard", "pause", "--why", "soak")
         try:
-            self.say(damage.damage(self.cluster, node))
+            self.record(damage.damage(self.cluster, node))
         finally:
             self.command("guard", "resume")
 
@@ -227,7 +227,7 @@ class Stage:
             stacks.docker("restart", stacks.container(self.cluster, node))
 
     def _hand_start(self, node: str, _: float) -> None:
-        """Of the node that a failover by hand has just fenced; the guard sees it only later."""
+        """Fail over by hand, then start the fenced node by hand while the guard is still paused."""
         self.command("guard", "pause", "--why", "soak")
         try:
             self.cluster.runtime.kill(node)
@@ -260,7 +260,7 @@ class Stage:
         return None
 
     def _hold(self, node: str, _: float) -> None:
-        """The report reads a table that is changed: replay waits for the report's lock."""
+        """Read a table on the standby and alter it on the primary, so that replay waits for the reader's lock."""
         report = self._connect(node)
         self._reports.append(report)
         report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
@@ -268,10 +268,10 @@ class Stage:
         with self._connect(self._primary) as link:
             link.execute(f"ALTER TABLE report ADD COLUMN c{time.monotonic_ns()} int")
 
-    def _connect(self, node: str) -> Patient:
-        """As the application. Whatever is not answered in time closes it: an earlier report may be in the way."""
+    def _connect(self, node: str) -> TimeoutConnection:
+        """Connect as the application, with a timeout: the query of an earlier event may block this one."""
         endpoint, login = self.cluster.runtime.endpoint(node), self.cluster.accounts.application
-        return Patient.connect(
+        return TimeoutConnection.connect(
             host=endpoint.host, port=endpoint.port, autocommit=True, connect_timeout=2, **login.parameters()
         )
 
@@ -284,5 +284,5 @@ class Stage:
         second = wait_until(replaced, deadline=_REPLACED_SECONDS, pause=0.05, waiting_for=f"{node} to be replaced")
         time.sleep(min(pause, 2.0))
         self.cluster.runtime.kill(second)
-        self.say(f"kill {second}")
+        self.record(f"kill {second}")
         self._primary = second

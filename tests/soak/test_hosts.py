@@ -22,75 +22,75 @@ pytestmark = [
 ]
 
 
-def down_and_up_with_a_host_late(site, dice):
+def down_and_up_with_a_host_late(site, rng):
     site.ok("down")
-    late = dice.choice([*site.hosts.values()])
+    late = rng.choice([*site.hosts.values()])
     late.power_off()
     site.haop("up")
     late.start()
 
 
-def power_cut(site, dice):
+def power_cut(site, rng):
     for act in ("power_off", "start"):
-        for machine in dice.sample([*site.hosts.values()], len(site.hosts)):
+        for machine in rng.sample([*site.hosts.values()], len(site.hosts)):
             getattr(machine, act)()
-            time.sleep(dice.choice((0, 0, 1, 6)))
+            time.sleep(rng.choice((0, 0, 1, 6)))
 
 
-def etcd_lost_on_one(site, dice):
-    host = dice.choice(site.cluster.project.spec.places.voters)
+def etcd_lost_on_one(site, rng):
+    host = rng.choice(site.cluster.project.spec.places.voters)
     site.delete(host, f"etcd-{host}")
 
 
-def etcd_lost_on_all(site, dice):
-    if is_down := dice.choice((False, True)):
+def etcd_lost_on_all(site, rng):
+    if is_down := rng.choice((False, True)):
         site.ok("down")
     for host in site.cluster.project.spec.places.voters:
         site.delete(host, f"etcd-{host}")
     if is_down:
-        node = dice.choice([*site.nodes])
+        node = rng.choice([*site.nodes])
         site.delete(site.nodes[node], node)
 
 
-def host_replaced(site, dice):
-    name = dice.choice([*site.hosts])
+def host_replaced(site, rng):
+    name = rng.choice([*site.hosts])
     former, site.hosts[name] = site.hosts[name], site.spare()
-    if dice.choice((False, True)):
+    if rng.choice((False, True)):
         former.power_off()
     site.edit()
     site.haop("up", "--yes", "--prune")
 
 
-def host_renumbered(site, dice):
-    machine = dice.choice([*site.hosts.values()])
+def host_renumbered(site, rng):
+    machine = rng.choice([*site.hosts.values()])
     machine.power_off()
     machine.renumber(site.number())
     machine.start()
     site.edit()
 
 
-def host_added_or_removed(site, dice):
+def host_added_or_removed(site, rng):
     if len(site.hosts) == 3:
         number = site.number()
         site.hosts[f"h{number}"], site.nodes[f"db{number}"] = site.spare(), f"h{number}"
         site.edit()
         site.ok("up", "--yes")
-    if dice.choice((False, True, True)):
-        del site.hosts[site.nodes.pop(dice.choice([*site.nodes]))]
+    if rng.choice((False, True, True)):
+        del site.hosts[site.nodes.pop(rng.choice([*site.nodes]))]
         site.edit()
         site.ok("up", "--yes", "--prune")
 
 
-def passwords_rotated_with_a_host_off(site, dice):
-    off = dice.choice([*site.hosts.values()])
+def passwords_rotated_with_a_host_off(site, rng):
+    off = rng.choice([*site.hosts.values()])
     off.power_off()
     site.rotate_passwords()
     site.haop("up")
     off.start()
 
 
-def node_killed(site, dice):
-    site.cluster.runtime.kill(dice.choice((site.primary, *site.nodes)))
+def node_killed(site, rng):
+    site.cluster.runtime.kill(rng.choice((site.primary, *site.nodes)))
 
 
 EVENTS = (
@@ -109,7 +109,7 @@ CRASHES = (power_cut, host_replaced, host_renumbered, passwords_rotated_with_a_h
 
 
 def heal(site):
-    """Do what `haop status` says, but never give up data."""
+    """Follow the hints of `haop status`, but never accept data loss."""
     for _ in range(4):
         if not (found := site.findings()):
             return
@@ -130,7 +130,7 @@ def lab():
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_history_over_hosts_loses_nothing_and_ends_healthy(lab, folder, seed):
-    dice, durability = random.Random(seed), ("sync", "async")[seed % 2]
+    rng, durability = random.Random(seed), ("sync", "async")[seed % 2]
     for machine in lab:
         machine.power_off()
         machine.lose_data()
@@ -139,9 +139,9 @@ def test_a_history_over_hosts_loses_nothing_and_ends_healthy(lab, folder, seed):
     site, excused = Site(folder, lab, durability), set()
     try:
         with Clients(site) as clients:
-            for event in dice.choices(EVENTS, k=3):
+            for event in rng.choices(EVENTS, k=3):
                 print(f"--- {event.__name__}", flush=True)
-                event(site, dice)
+                event(site, rng)
                 heal(site)
                 if durability == "async" and event in CRASHES:
                     excused |= clients.lost()

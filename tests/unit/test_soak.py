@@ -6,9 +6,9 @@ import pytest
 
 from haop.engines.base import Salvage
 from haop.model.lsn import Lsn
-from tests.soak import healing, judging
+from tests.soak import invariants, repair_hints
 from tests.soak.histories import Kind, drawn, named, only, shorter
-from tests.soak.judging import Ack, Gap, Sighting
+from tests.soak.invariants import Ack, Gap, Sighting
 
 
 def ack(number: int, node: str = "db1", timeline: int = 1, at: float | None = None) -> Ack:
@@ -20,7 +20,7 @@ def sighting(node: str, at: float, started: str = "a") -> Sighting:
     return Sighting(node=node, started=started, begun=at, ended=at + 0.01)
 
 
-def kinds(problems: list[judging.Problem]) -> list[str]:
+def kinds(problems: list[invariants.Problem]) -> list[str]:
     return [problem.kind for problem in problems]
 
 
@@ -50,53 +50,53 @@ def test_shrinking_drops_one_event_and_is_reproducible_by_name() -> None:
 
 
 def test_lost_row_is_a_problem_unless_its_wal_gap_was_reported() -> None:
-    missing = judging.lost([ack(1), ack(2), ack(3)], {1, 3})
+    missing = invariants.lost([ack(1), ack(2), ack(3)], {1, 3})
     assert [row.number for row in missing] == [2]
-    assert kinds(judging.judge_loss(missing, [])) == ["lost"]
+    assert kinds(invariants.judge_loss(missing, [])) == ["lost"]
     at = missing[0].lsn
-    assert kinds(judging.judge_loss(missing, [Gap(Lsn(at.position + 2**20), None)])) == ["lost"], (
+    assert kinds(invariants.judge_loss(missing, [Gap(Lsn(at.position + 2**20), None)])) == ["lost"], (
         "the reported gap is later"
     )
-    assert kinds(judging.judge_loss(missing, [Gap(Lsn(0), Lsn(at.position - 1))])) == ["lost"], (
+    assert kinds(invariants.judge_loss(missing, [Gap(Lsn(0), Lsn(at.position - 1))])) == ["lost"], (
         "the reported gap is earlier"
     )
-    assert not judging.judge_loss(missing, [Gap(Lsn(at.position - 100), Lsn(at.position + 100))])
-    assert not judging.judge_loss(missing, [Gap(at, None)])
-    assert not judging.judge_loss([], [])
+    assert not invariants.judge_loss(missing, [Gap(Lsn(at.position - 100), Lsn(at.position + 100))])
+    assert not invariants.judge_loss(missing, [Gap(at, None)])
+    assert not invariants.judge_loss([], [])
 
 
 def test_write_after_another_promotion_is_split_brain() -> None:
     good = [ack(1), ack(2), ack(3, "db2", 2), ack(4, "db2", 2)]
-    assert not judging.judge_split(good)
-    assert kinds(judging.judge_split([*good, ack(5)])) == ["split"]
+    assert not invariants.judge_split(good)
+    assert kinds(invariants.judge_split([*good, ack(5)])) == ["split"]
     waited = replace(ack(5), sent=2.5)  # sent before, and answered late: committed before, for all that is known
-    assert not judging.judge_split([*good, waited])
-    assert not judging.judge_split([*good, ack(5, "db1", 3)]), "it came back as the next"
-    assert kinds(judging.judge_split([ack(1), ack(2, "db2", 1)])) == ["timeline"]
+    assert not invariants.judge_split([*good, waited])
+    assert not invariants.judge_split([*good, ack(5, "db1", 3)]), "it came back as the next"
+    assert kinds(invariants.judge_split([ack(1), ack(2, "db2", 1)])) == ["timeline"]
 
 
 @pytest.mark.parametrize(("until", "found"), [(11.5, ["overlap"]), (10.9, [])])
 def test_two_servers_out_of_recovery_for_more_than_a_second_overlap(until: float, found: list[str]) -> None:
     one = [sighting("db1", 0.0), sighting("db1", until)]
     other = [sighting("db2", 10.0), sighting("db2", 20.0)]
-    assert kinds(judging.judge_overlap([*one, *other])) == found
+    assert kinds(invariants.judge_overlap([*one, *other])) == found
     restarted = [sighting("db1", 0.0), sighting("db1", 30.0, "b")]  # its role in between is unknown
-    assert not judging.judge_overlap([*restarted, *other])
+    assert not invariants.judge_overlap([*restarted, *other])
 
 
 def test_a_standby_with_rows_of_its_own_has_diverged() -> None:
-    assert not judging.judge_copies({"db1": {1, 2}, "db2": {1, 2}}, "db1")
-    assert kinds(judging.judge_copies({"db1": {1, 2}, "db2": {1, 2, 3}}, "db1")) == ["diverged"]
-    assert kinds(judging.judge_copies({"db1": {1, 2}, "db2": {1}}, "db1")) == ["diverged"]
+    assert not invariants.judge_copies({"db1": {1, 2}, "db2": {1, 2}}, "db1")
+    assert kinds(invariants.judge_copies({"db1": {1, 2}, "db2": {1, 2, 3}}, "db1")) == ["diverged"]
+    assert kinds(invariants.judge_copies({"db1": {1, 2}, "db2": {1}}, "db1")) == ["diverged"]
 
 
 def test_wal_gap_is_parsed_from_a_partial_salvage() -> None:
     begin, end = Lsn(2**24), Lsn(2**24 + 4096)
     salvage = Salvage(node="db1", standby="db2", begin=begin, end=end, reached=begin, seconds=0.1, trouble="damaged")
-    assert judging.told(salvage.summary) == (Gap(begin, end),)
-    assert judging.told(replace(salvage, end=None).summary) == (Gap(begin, None),)
-    assert not judging.told(replace(salvage, trouble=None, reached=end).summary)
-    assert not judging.told("db1 is at 0/5000148")
+    assert invariants.reported_gaps(salvage.summary) == (Gap(begin, end),)
+    assert invariants.reported_gaps(replace(salvage, end=None).summary) == (Gap(begin, None),)
+    assert not invariants.reported_gaps(replace(salvage, trouble=None, reached=end).summary)
+    assert not invariants.reported_gaps("db1 is at 0/5000148")
 
 
 def test_commands_are_extracted_from_hints() -> None:
@@ -110,8 +110,8 @@ def test_commands_are_extracted_from_hints() -> None:
         {"severity": "error", "hint": None},
         {"severity": "info", "hint": "haop logs --node db1"},
     ]
-    assert healing.named(findings, nodes) == [("rejoin", "db1", "--yes"), ("up", "--yes")]
+    assert repair_hints.from_findings(findings, nodes) == [("rejoin", "db1", "--yes"), ("up", "--yes")]
     accept = "accept the loss: haop failover --to db2 --accept-loss"
-    assert healing.commands(accept, nodes) == [("failover", "--to", "db2", "--accept-loss", "--yes")]
-    assert healing.commands("haop guard resume", nodes) == [("guard", "resume")]
-    assert healing.commands("haop rebuild NODE", nodes) == []
+    assert repair_hints.commands(accept, nodes) == [("failover", "--to", "db2", "--accept-loss", "--yes")]
+    assert repair_hints.commands("haop guard resume", nodes) == [("guard", "resume")]
+    assert repair_hints.commands("haop rebuild NODE", nodes) == []

@@ -1,4 +1,4 @@
-"""From nothing to a verified cluster, and down, and up again."""
+"""The life cycle of a cluster: first `haop up`, `haop down`, and `haop up` again."""
 
 import logging
 import signal
@@ -33,8 +33,8 @@ def states(cluster: Cluster) -> set[State]:
     return {cluster.runtime.state(node.name).state for node in cluster.project.spec.nodes}
 
 
-def test_a_slot_that_somebody_makes_at_the_same_moment_is_no_error(shared: Cluster) -> None:
-    """A standby's node script does, where a stack comes up by itself while haop does too."""
+def test_concurrent_slot_creation_is_no_error(shared: Cluster) -> None:
+    """A standby's node script creates the slot too, if Docker starts the stack while `haop up` runs."""
     endpoint, admin = shared.runtime.endpoint(support.primary_of(shared)), shared.accounts.admin
     together = Barrier(4, timeout=30)
 
@@ -54,7 +54,7 @@ def test_a_slot_that_somebody_makes_at_the_same_moment_is_no_error(shared: Clust
 
 @pytest.mark.core("local", "user")
 @pytest.mark.every_engine
-def test_up_from_nothing_is_healthy_and_a_second_up_changes_nothing(folder: Path, runtime: str, major: int) -> None:
+def test_first_up_is_healthy_and_second_up_changes_nothing(folder: Path, runtime: str, major: int) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, nodes=3)
     with support.running(made) as cluster:
         found = status.observe(cluster)
@@ -70,8 +70,8 @@ def test_up_from_nothing_is_healthy_and_a_second_up_changes_nothing(folder: Path
         assert after == before
 
 
-def test_no_standby_begins_with_a_base_backup(folder: Path, runtime: str, major: int) -> None:
-    """Else it may never record how far it has replayed, and later follow a primary whose history it has left."""
+def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: str, major: int) -> None:
+    """Otherwise it may never record its replay position, and later follow a primary from which it has diverged."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         said = [line.message for line in cluster.runtime.logs(["db2"])]
         assert [message for message in said if "shut down in recovery" in message]
@@ -80,7 +80,7 @@ def test_no_standby_begins_with_a_base_backup(folder: Path, runtime: str, major:
 
 @pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
-def test_down_stops_cleanly_and_up_brings_the_rows_back(folder: Path, runtime: str, major: int) -> None:
+def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
         support.sql(cluster, primary, "CREATE TABLE kept AS SELECT 42 AS answer")
@@ -89,13 +89,13 @@ def test_down_stops_cleanly_and_up_brings_the_rows_back(folder: Path, runtime: s
         assert not support.processes_in(folder)
         up(cluster, Quiet())
         assert support.sql(cluster, standby, "SELECT answer FROM kept") == [(42,)]
-        told = [line.message for line in cluster.runtime.logs(["db1", "db2"], follow=False, since=None)]
-        assert any(message.startswith("database system was shut down") for message in told)
-        assert not [message for message in told if "was not properly shut down" in message]
+        messages = [line.message for line in cluster.runtime.logs(["db1", "db2"], follow=False, since=None)]
+        assert any(message.startswith("database system was shut down") for message in messages)
+        assert not [message for message in messages if "was not properly shut down" in message]
 
 
 @pytest.mark.every_engine
-def test_up_starts_again_what_a_killed_command_stops_meanwhile(folder: Path, runtime: str) -> None:
+def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         for step in ("set up roles", "to stream"):
             progress = support.Stopping(cluster, step)
@@ -105,7 +105,7 @@ def test_up_starts_again_what_a_killed_command_stops_meanwhile(folder: Path, run
 
 @pytest.mark.core("local", "user")
 @pytest.mark.every_engine
-def test_up_brings_back_what_a_crash_of_the_machine_stopped(folder: Path, runtime: str, major: int) -> None:
+def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary = support.primary_of(cluster)
         support.sql(cluster, primary, "CREATE TABLE kept AS SELECT 42 AS answer")
@@ -118,7 +118,7 @@ def test_up_brings_back_what_a_crash_of_the_machine_stopped(folder: Path, runtim
 
 
 @pytest.mark.every_engine
-def test_down_with_volumes_deletes_the_data_and_up_begins_anew(folder: Path, runtime: str) -> None:
+def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE gone AS SELECT 42 AS answer")
         said: list[str] = []
@@ -131,8 +131,8 @@ def test_down_with_volumes_deletes_the_data_and_up_begins_anew(folder: Path, run
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not list their shared memory in /proc")
-def test_killed_servers_leave_no_shared_memory_when_their_data_go(folder: Path) -> None:
-    """4096 such segments are all that a machine has; the next server would not start."""
+def test_down_with_volumes_frees_shared_memory_of_killed_servers(folder: Path) -> None:
+    """A machine has only 4096 System V segments; if they leak, no further server can start."""
     with support.running(support.make_project(folder / "shop")) as cluster:
         keys = {(cluster.project.state / "local" / node / "data").stat().st_ino % 2**32 for node in ("db1", "db2")}
         assert keys <= shared_memory()
@@ -150,7 +150,7 @@ def shared_memory() -> set[int]:
     return {int(line.split()[0]) % 2**32 for line in lines}
 
 
-def test_ctrl_c_ends_the_clone_that_up_began_and_the_next_up_completes(folder: Path, runtime: str) -> None:
+def test_ctrl_c_stops_clone_and_next_up_completes(folder: Path, runtime: str) -> None:
     cluster = support.make_project(folder / "shop", runtime=runtime)
     argv = endless_up.argv(cluster.project.root)
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
@@ -194,10 +194,10 @@ def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch:
 
 
 @only_local
-def test_the_log_of_a_node_that_starts_meanwhile_is_not_waited_for(
+def test_log_read_does_not_wait_for_starting_node(
     shared: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It is complete only when the node has ended. The first look is faked: no real start can be timed so exactly."""
+    """A log is complete only after the node has exited. The first check is faked: a real start cannot be timed."""
     cluster = shared
     with monkeypatch.context() as patch:
         assert isinstance(cluster.runtime, LocalRuntime)

@@ -1,4 +1,4 @@
-"""A primary that recovers with less WAL than it had written: the guard says so, though no standby was there to tell."""
+"""The guard reports a primary that recovers with less WAL than it had flushed, even if no standby had that WAL."""
 
 import os
 import signal
@@ -13,40 +13,40 @@ from tests import support
 from tests.conftest import Haop
 from tests.guard.events import await_event, events
 from tests.postgres.test_salvage import damage
-from tests.soak import judging
+from tests.soak import invariants
 
 
-def test_a_primary_that_comes_back_with_less_is_told_of(shop: Cluster, haop: Haop) -> None:
+def test_guard_reports_wal_lost_in_crash_recovery(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     guard_hold.pause(shop.project, None, "a test")
     shop.runtime.stop(standby)
     timeline, begin = _position(shop, primary)
     support.sql(shop, primary, "CREATE TABLE lost AS SELECT generate_series(1, 20000) AS i")
     _, end = _position(shop, primary)
-    wait_until(lambda: _written(shop) >= end, deadline=30, waiting_for="the guard to tell what is written")
+    wait_until(lambda: _recorded_lsn(shop) >= end, deadline=30, waiting_for="the guard to record the flush LSN")
     there = process.running_guard(shop.project)
     assert there
-    os.kill(there.pid, signal.SIGKILL)  # the machine lost its power: the next guard knows what this one told
+    os.kill(there.pid, signal.SIGKILL)  # power loss: the next guard reads the LSN that this one recorded
     shop.runtime.kill(primary)
     damage(shop, primary, timeline, Lsn(begin.position + 40))
     shop.runtime.start(shop.engine.services()[primary])
     assert shop.engine.role_on_disk(primary) is Role.PRIMARY
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
     process.ensure(shop.project)
-    told = await_event(shop, "guard lost WAL")
-    assert told.startswith("flushed up to 0/"), told
-    assert told.endswith("bytes of WAL and their commits are lost")
-    # The guard shows it from the end of that turn on: a moment after the event.
+    detail = await_event(shop, "guard lost WAL")
+    assert detail.startswith("flushed up to 0/"), detail
+    assert detail.endswith("bytes of WAL and their commits are lost")
+    # The status shows the loss at the end of that cycle, shortly after the event.
     wait_until(
         lambda: f"WAL of {primary}: flushed up to 0/" in haop("-C", str(shop.project.root), "guard", "status").out,
         deadline=30,
         waiting_for="guard status to show it",
     )
     assert support.sql(shop, primary, "SELECT FROM pg_class WHERE relname = 'lost'") == []
-    guard_hold.resume(shop.project)  # and the standby is brought back
+    guard_hold.resume(shop.project)  # the guard then restarts the standby
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=120, waiting_for="the standby")
     assert len(events(shop, "guard lost WAL")) == 1
-    [missing] = judging.told(await_event(shop, "guard kept WAL"))
+    [missing] = invariants.reported_gaps(await_event(shop, "guard kept WAL"))
     assert begin <= missing.begin < end <= (missing.end or end)
 
 
@@ -57,6 +57,6 @@ def _position(cluster: Cluster, node: str) -> tuple[int, Lsn]:
     return int(str(timeline)), Lsn.parse(str(lsn))
 
 
-def _written(cluster: Cluster) -> Lsn:
+def _recorded_lsn(cluster: Cluster) -> Lsn:
     written = process.last_status(cluster.project).get("written") or {}
     return Lsn.parse(str(written.get("lsn", "0/0")))

@@ -1,4 +1,4 @@
-"""Bad days of a primary, a standby, or both: the guard brings the cluster through, and nothing acknowledged is lost."""
+"""Failures of the primary, the standby or both: the guard recovers the cluster and loses no acknowledged write."""
 
 import subprocess
 import sys
@@ -19,7 +19,7 @@ from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose, only_local
 from tests.guard.clients import clients
-from tests.guard.conftest import await_primary, await_whole
+from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
 from tests.support import Quiet
 
@@ -28,7 +28,7 @@ def kill(cluster: Cluster, node: str) -> None:
     cluster.runtime.kill(node)
 
 
-def stop_by_someone_else(cluster: Cluster, node: str) -> None:
+def stop_externally(cluster: Cluster, node: str) -> None:
     if cluster.project.spec.runtime == "compose":
         stacks.docker("stop", stacks.container(cluster, node))
     else:
@@ -44,85 +44,83 @@ def delete_data(cluster: Cluster, node: str) -> None:
 
 
 @pytest.mark.core("local", "compose")
-@pytest.mark.parametrize("fault", [kill, stop_by_someone_else, hang, delete_data], ids=lambda fault: fault.__name__)
-def test_a_primary_that_is_gone_is_replaced_and_nothing_that_it_acknowledged_is_lost(
-    shop: Cluster, fault: Callable[[Cluster, str], None]
-) -> None:
+@pytest.mark.parametrize("fault", [kill, stop_externally, hang, delete_data], ids=lambda fault: fault.__name__)
+def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cluster, str], None]) -> None:
     old = support.primary_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         fault(shop, old)
         new = await_primary(shop, but=old)
         promoted = time.monotonic()
-        shop.runtime.resume(old)  # what hung goes on, if it can
-        at_work.await_writes()
-        await_whole(shop)
+        shop.runtime.resume(old)  # resume the frozen primary, if it still exists
+        writers.await_writes()
+        await_healthy(shop)
         assert support.primary_of(shop) == new
-        late = [number for straight in at_work.straight for number in straight.since(promoted)]
+        late = [number for direct in writers.direct for number in direct.since(promoted)]
     assert not late, "the old primary took writes after another was promoted"
-    assert not at_work.lost() or fault is delete_data  # its WAL is gone with its data: what had not been sent is lost
-    assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # where nothing is left to fence
+    assert not writers.lost() or fault is delete_data  # its WAL was deleted too: unsent commits are lost
+    assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # no data directory is left to fence
 
 
 @only_compose  # a process has no container
-def test_a_container_that_is_removed_is_replaced(shop: Cluster) -> None:
+def test_removed_container_triggers_failover(shop: Cluster) -> None:
     old = support.primary_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         stacks.docker("rm", "--force", stacks.container(shop, old))
         await_primary(shop, but=old)
-        at_work.await_writes()
-        await_whole(shop)
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
 
 
 @pytest.mark.core("compose")
-@only_compose  # processes have no network that could be cut
-def test_a_primary_that_nobody_reaches_is_replaced_and_takes_no_write_alone(shop: Cluster) -> None:
+@only_compose  # local processes cannot be partitioned
+def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> None:
     old = support.primary_of(shop)
     assert isinstance(shop.runtime, Partitionable)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         shop.runtime.cut(old)
         await_primary(shop, but=old)
         promoted = time.monotonic()
         shop.runtime.reconnect(old)
-        at_work.await_writes()
-        await_whole(shop)
-        late = [number for straight in at_work.straight for number in straight.since(promoted)]
+        writers.await_writes()
+        await_healthy(shop)
+        late = [number for direct in writers.direct for number in direct.since(promoted)]
     assert not late
-    assert not at_work.lost()
+    assert not writers.lost()
 
 
-def test_a_session_that_is_killed_is_no_reason_to_fail_over_but_three_in_a_minute_are(shop: Cluster) -> None:
-    """What the kernel does where memory is short: PostgreSQL restarts by itself."""
+def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> None:
+    """Simulates the OOM killer: after a child process is killed, PostgreSQL restarts by itself."""
     old = support.primary_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         crash(shop, old)
-        at_work.await_writes()
+        writers.await_writes()
         assert support.primary_of(shop) == old, events(shop, "guard failover")
         for _ in range(2):
-            time.sleep(1.2)  # one crash shows twice within a second, and is counted once
+            time.sleep(1.2)  # a crash is observed twice within a second and counted once
             crash(shop, old)
         await_primary(shop, but=old)
-        at_work.await_writes()
-        await_whole(shop)
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
     assert "crashed 3 times" in events(shop, "guard failover")[-1]
 
 
 def crash(cluster: Cluster, node: str) -> None:
-    """Kill one of its processes, and wait until PostgreSQL has restarted for that, or has ended for another reason."""
+    """Kill the WAL writer, and wait until PostgreSQL has restarted or exited."""
     victim = walwriter(cluster, node)
     if cluster.project.spec.runtime == "compose":
         stacks.execute(cluster, node, f"kill -9 {victim}", user="postgres")
     else:
         support.by_hand(cluster, node, f"kill -9 {victim}")
     wait_until(
-        lambda: walwriter(cluster, node) not in {None, victim} or not runs(cluster, node),
+        lambda: walwriter(cluster, node) not in {None, victim} or not is_running(cluster, node),
         deadline=30,
         waiting_for="the crash restart",
     )
 
 
-def runs(cluster: Cluster, node: str) -> bool:
+def is_running(cluster: Cluster, node: str) -> bool:
     return cluster.runtime.state(node).state is State.RUNNING
 
 
@@ -134,62 +132,62 @@ def walwriter(cluster: Cluster, node: str) -> int | None:
     return int(str(rows[0][0])) if rows else None
 
 
-def test_the_standby_dies_and_then_the_primary(shop: Cluster) -> None:
+def test_standby_crash_then_primary_crash_loses_no_write(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         shop.runtime.kill(standby)
         shop.runtime.kill(old)
-        at_work.await_writes()
-        await_whole(shop)
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
 
 
 @pytest.mark.parametrize("first", ["primary", "standby"])
-def test_both_die_with_the_guard_and_whoever_comes_back_first_nothing_is_lost(shop: Cluster, first: str) -> None:
-    """The machine is started again: nothing runs, and a guard begins."""
+def test_reboot_loses_no_write_in_any_start_order(shop: Cluster, first: str) -> None:
+    """Simulates a reboot: all processes are killed, then one node and a new guard start."""
     old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         process.stop(shop.project)
         support.crash(shop)
         early = old if first == "primary" else standby
         shop.runtime.start(shop.services()[early])
         process.ensure(shop.project)
-        at_work.await_writes()
-        await_whole(shop)
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
 
 
-def test_a_candidate_that_cannot_start_leaves_the_primary_where_it_is(shop: Cluster) -> None:
+def test_no_failover_to_standby_that_cannot_start(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         shop.runtime.kill(standby)
-        support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # of another version: it refuses
+        support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # wrong major version: it cannot start
         shop.runtime.kill(old)
-        at_work.await_writes()
+        writers.await_writes()
         assert support.primary_of(shop) == old
         support.by_hand(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
-        await_whole(shop)
-    assert not at_work.lost()
+        await_healthy(shop)
+    assert not writers.lost()
 
 
-def test_a_paused_guard_does_nothing_until_the_pause_is_over(shop: Cluster) -> None:
+def test_paused_guard_is_idle_until_resumed(shop: Cluster) -> None:
     old = support.primary_of(shop)
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         guard_hold.pause(shop.project, 3600, "a test")
         before = len(events(shop, "guard failover"))
-        time.sleep(1.0)  # the guard has seen it: it looks four times a second
+        time.sleep(1.0)  # the guard checks for a pause four times a second
         shop.runtime.stop(old)
-        time.sleep(3.0)  # long enough for everything that a guard without a pause would do
+        time.sleep(3.0)  # an active guard would have failed over by then
         assert len(events(shop, "guard failover")) == before
         assert shop.runtime.state(old).state is State.STOPPED
         guard_hold.resume(shop.project)
-        at_work.await_writes()
-        await_whole(shop)
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
 
 
-def test_a_wall_clock_that_jumps_changes_nothing(shop: Cluster) -> None:
-    """The guard measures with a clock that nobody sets: a pause alone has to do with the wall's."""
+def test_wall_clock_jump_does_not_affect_pause(shop: Cluster) -> None:
+    """The guard uses a monotonic clock; only a pause also records wall-clock time."""
     from haop.system.clock import Moment, moment
 
     made, now = guard_hold.pause(shop.project, 60, "a test"), moment()
@@ -201,7 +199,7 @@ def test_a_wall_clock_that_jumps_changes_nothing(shop: Cluster) -> None:
     guard_hold.resume(shop.project)
 
 
-def test_a_second_guard_refuses(shop: Cluster) -> None:
+def test_second_guard_refuses_to_start(shop: Cluster) -> None:
     there = process.running_guard(shop.project)
     assert there
     by_hand = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "guard", "run")
@@ -211,15 +209,15 @@ def test_a_second_guard_refuses(shop: Cluster) -> None:
         assert f"process {there.pid}" in done.stderr
 
 
-@only_local  # two node scripts would work in one folder; a container is one
-def test_a_rebuild_and_the_guard_do_not_start_a_node_both(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+@only_local  # two node scripts could run in one data directory; a container can start only once
+def test_guard_does_not_start_node_during_rebuild(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     standby, start = support.standby_of(shop), shop.runtime.start
 
     def late(service: Service) -> None:
-        time.sleep(3)  # a node that is down for so long is the guard's to bring back
+        time.sleep(3)  # long enough for the guard to consider restarting the node
         start(service)
 
     monkeypatch.setattr(shop.runtime, "start", late)
     rebuild.execute(shop, standby, Quiet())
     assert not [line for line in events(shop, "guard repair") if "on its way" not in line]
-    await_whole(shop)
+    await_healthy(shop)

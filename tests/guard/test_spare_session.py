@@ -1,4 +1,4 @@
-"""The session that the guard keeps for a failover."""
+"""The spare session that the guard keeps open on the standby for a failover."""
 
 from haop.cluster import Cluster
 from haop.system.waiting import wait_until
@@ -7,7 +7,7 @@ from tests.guard.conftest import await_primary
 
 
 def await_spare(cluster: Cluster, node: str, but: object = None) -> object:
-    """Its process, once the guard has used it for the second time."""
+    """Return the backend PID of the spare session, once the guard has used it twice."""
     spare = "SELECT pid FROM pg_stat_activity WHERE application_name = 'haop' AND query = 'SELECT'"
     return wait_until(
         lambda: next((pid for (pid,) in support.sql(cluster, node, spare) if pid != but), None),
@@ -17,7 +17,7 @@ def await_spare(cluster: Cluster, node: str, but: object = None) -> object:
     )
 
 
-def test_it_is_on_the_standby_and_is_replaced_if_it_ends(shop: Cluster) -> None:
+def test_spare_session_reconnects(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     first = await_spare(shop, new)
     support.sql(shop, new, f"SELECT pg_terminate_backend({first})")

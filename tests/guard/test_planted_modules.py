@@ -1,4 +1,4 @@
-"""A project's folder is data for a guard, which may run as root: nothing that lies there is run by it."""
+"""The guard may run as root, so it never executes files from the project directory."""
 
 from pathlib import Path
 
@@ -6,11 +6,11 @@ from haop.guard import process, systemd
 from haop.system.waiting import wait_until
 from tests import support
 
-# What the guard imports, from the standard library and beside it; and a file that Python runs at each start.
+# Modules that the guard imports, and those that Python imports at every start.
 PLANTED = ("getpass", "json", "tomllib", "psycopg", "haop", "sitecustomize", "usercustomize")
 
 
-def test_no_module_of_the_project_is_imported(folder: Path) -> None:
+def test_guard_imports_no_module_from_project_directory(folder: Path) -> None:
     cluster = support.make_project(folder / "shop", guard=True)
     root, canary = cluster.project.root, folder / "ran"
     canary.touch(mode=0o666)

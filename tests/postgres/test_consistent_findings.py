@@ -1,4 +1,4 @@
-"""A server that is well and lets nobody work is told by every command alike, and by what it does to others."""
+"""All commands report the same findings, also if a healthy server rejects the application or haop's roles."""
 
 from collections.abc import Iterator
 
@@ -26,8 +26,8 @@ REFUSED = [
     ("ALTER ROLE shop CONNECTION LIMIT 0", "ALTER ROLE shop CONNECTION LIMIT -1"),
     ("ALTER DATABASE shop CONNECTION LIMIT 0", "ALTER DATABASE shop CONNECTION LIMIT -1"),
 ]
-# Of the role that standbys connect as; {} is its name.
-HINDERED = [
+# Statements that lock out the replication role; {} is its name.
+ROLE_LOCKOUTS = [
     "ALTER ROLE {} VALID UNTIL '2020-01-01'",
     "ALTER ROLE {} CONNECTION LIMIT 0",
     "ALTER ROLE {} NOLOGIN",
@@ -46,7 +46,7 @@ def codes(found: set[tuple[str, str, str | None]]) -> set[str]:
     return {code for code, severity, _ in found if severity != "info"}
 
 
-def test_they_agree_where_all_is_well_and_where_a_node_is_away(shop: Cluster) -> None:
+def test_commands_agree_on_healthy_cluster_and_stopped_nodes(shop: Cluster) -> None:
     assert codes(assert_all_agree(shop)) == set()
     standby, primary = support.standby_of(shop), support.primary_of(shop)
     shop.runtime.stop(standby)
@@ -55,29 +55,29 @@ def test_they_agree_where_all_is_well_and_where_a_node_is_away(shop: Cluster) ->
     assert {"unreachable", "no-primary"} <= codes(assert_all_agree(shop))
 
 
-def test_an_application_that_cannot_write_or_connect_is_found_by_all(shop: Cluster, haop: Haop) -> None:
+def test_read_only_or_locked_out_application_is_reported(shop: Cluster, haop: Haop) -> None:
     primary, root = support.primary_of(shop), str(shop.project.root)
     for statements, code in ((READ_ONLY, "application-read-only"), (REFUSED, "application-refused")):
-        for break_it, mend_it in statements:
+        for break_it, repair_it in statements:
             support.sql(shop, primary, break_it)
             try:
                 assert {f.code for f in status.observe(shop).findings} >= {code}, break_it
-                if (break_it, mend_it) == statements[0]:
+                if (break_it, repair_it) == statements[0]:
                     assert codes(assert_all_agree(shop)) == {code}
                     assert haop("-C", root, "status").code == 3
                     assert haop("-C", root, "check").code == 3
                     with pytest.raises(NoPrimary, match="drill not started: shop cannot"):
                         DrillRun(shop, find("kill"), Quiet()).run()
-                    switchover.plan(shop, None)  # the nodes are well
+                    switchover.plan(shop, None)  # the nodes themselves are healthy
             finally:
-                support.sql(shop, primary, mend_it)
+                support.sql(shop, primary, repair_it)
             assert not {f.code for f in status.observe(shop).findings} & {code}
 
 
-def test_a_role_of_haops_that_may_not_connect_is_found_and_up_frees_it(shop: Cluster) -> None:
+def test_locked_out_haop_role_is_reported_and_repaired_by_up(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
-    for statement in HINDERED:
+    for statement in ROLE_LOCKOUTS:
         support.sql(shop, primary, statement.format(role))
         assert {f.code for f in status.observe(shop).findings} >= {"role-hindered"}, statement
     assert "role-hindered" in codes(assert_all_agree(shop))

@@ -1,4 +1,4 @@
-"""Days on which more than one thing goes wrong: the guard dies as well, or the machine, or memory runs out."""
+"""Compound failures: the guard is killed during a failover, the machine reboots, or memory runs out."""
 
 import json
 import subprocess
@@ -21,44 +21,43 @@ from tests import support
 from tests.compose import stacks
 from tests.conftest import only_compose
 from tests.guard.clients import Clients, clients
-from tests.guard.conftest import await_primary, await_whole
+from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
 from tests.support import Quiet
 
 
 @contextmanager
 def guard_that_dies(cluster: Cluster, moment: str) -> Iterator[Callable[[], None]]:
-    """It guards the cluster instead of the other; what is given waits for its end."""
+    """Replace the guard with one that kills itself at `moment`; yield a function that waits for its death."""
     process.stop(cluster.project)
     (cluster.project.state / "guard" / "state.json").unlink(missing_ok=True)
     primary = support.primary_of(cluster)
-    argv = (sys.executable, str(Path(__file__).with_name("mortal.py")), str(cluster.project.root), moment)
-    with subprocess.Popen(argv, cwd=Path.cwd()) as mortal:
+    argv = (sys.executable, str(Path(__file__).with_name("crashing_guard.py")), str(cluster.project.root), moment)
+    with subprocess.Popen(argv, cwd=Path.cwd()) as doomed:
 
         def await_death() -> None:
-            assert mortal.wait(90) == -9
+            assert doomed.wait(90) == -9
 
         try:
             wait_until(
-                lambda: primary_seen(cluster) == primary, deadline=60, waiting_for="the guard that will be killed"
+                lambda: guards_primary(cluster) == primary, deadline=60, waiting_for="the guard that will be killed"
             )
-            wait_until(lambda: sees(cluster), deadline=60, waiting_for="it to see that each node answers")
+            wait_until(lambda: has_probed_all_nodes(cluster), deadline=60, waiting_for="the guard to probe each node")
             yield await_death
         finally:
-            mortal.kill()
+            doomed.kill()
 
 
-def primary_seen(cluster: Cluster) -> str | None:
-    """Whom the guard that runs takes for the primary; one that never saw it would start it again where it is."""
+def guards_primary(cluster: Cluster) -> str | None:
+    """The primary according to the guard. A guard that never saw it would restart it instead of failing over."""
     path = cluster.project.state / "guard" / "state.json"
     if not path.exists():
         return None
-    told: str | None = json.loads(path.read_text())["primary"]
-    return told
+    primary: str | None = json.loads(path.read_text())["primary"]
+    return primary
 
 
-def sees(cluster: Cluster) -> bool:
-    """A guard has asked each node, and has had its answer."""
+def has_probed_all_nodes(cluster: Cluster) -> bool:
     answered = (
         "SELECT 1 FROM pg_stat_activity "
         "WHERE application_name = 'haop guard' AND state = 'idle' AND query LIKE '%pulse%'"
@@ -66,88 +65,83 @@ def sees(cluster: Cluster) -> bool:
     return all(support.sql(cluster, node.name, answered) for node in cluster.project.spec.nodes)
 
 
-def await_all(cluster: Cluster, at_work: Clients) -> None:
-    """Another guard completes what there is to complete."""
+def recover_with_new_guard(cluster: Cluster, writers: Clients) -> None:
+    """Start another guard and wait until it has completed the interrupted action."""
     process.ensure(cluster.project)
-    at_work.await_writes()
-    await_whole(cluster)
+    writers.await_writes()
+    await_healthy(cluster)
     assert intent.read(cluster.project) is None
 
 
 @pytest.mark.parametrize("moment", ["fencing", "fenced", "promoting", "promoted"])
-def test_a_guard_that_is_killed_in_the_middle_is_completed_by_the_next(shop: Cluster, moment: str) -> None:
-    with clients(shop) as at_work, guard_that_dies(shop, moment) as await_death:
+def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
+    with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(support.primary_of(shop))
         await_death()
-        await_all(shop, at_work)
-    assert not at_work.lost()
+        recover_with_new_guard(shop, writers)
+    assert not writers.lost()
 
 
 @pytest.mark.core
-def test_a_guard_that_is_killed_after_it_salvaged_is_completed_by_the_next(shop: Cluster) -> None:
+def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as at_work, guard_that_dies(shop, "salvaged") as await_death:
+    with clients(shop) as writers, guard_that_dies(shop, "salvaged") as await_death:
         support.cut_stream(shop, standby)
-        at_work.await_writes()  # which the standby never received
+        writers.await_writes()  # the standby never receives these
         shop.runtime.kill(old)
         await_death()
         assert shop.runtime.state(old).fenced
         assert support.sql(shop, standby, "SELECT pg_is_in_recovery()") == [(True,)]
-        await_all(shop, at_work)
-    assert not at_work.lost()
+        recover_with_new_guard(shop, writers)
+    assert not writers.lost()
 
 
 @pytest.mark.parametrize("moment", ["readmitted", "started"])
-def test_a_guard_that_is_killed_while_it_brings_a_node_back_is_completed_by_the_next(
-    shop: Cluster, moment: str
-) -> None:
+def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     old = support.primary_of(shop)
-    with clients(shop) as at_work, guard_that_dies(shop, moment) as await_death:
+    with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(old)
         await_death()
         await_primary(shop, but=old)
         assert moment == "started" or shop.runtime.state(old).state is State.STOPPED
-        await_all(shop, at_work)
-    assert not at_work.lost()
+        recover_with_new_guard(shop, writers)
+    assert not writers.lost()
 
 
 @pytest.mark.parametrize("moment", ["fenced", "promoted"])
-def test_a_machine_that_is_rebooted_in_the_middle_of_a_failover_comes_back_whole(shop: Cluster, moment: str) -> None:
-    """An engine starts its containers by itself, whatever they were; processes wait for a guard."""
+def test_reboot_during_failover_loses_no_write(shop: Cluster, moment: str) -> None:
+    """Docker restarts all containers, whatever their role was; local processes wait for a guard."""
     old = support.primary_of(shop)
-    with clients(shop) as at_work, guard_that_dies(shop, moment) as await_death:
+    with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(old)
         await_death()
         support.crash(shop)
         if shop.project.spec.runtime == "compose":
             for node in (old, *(node.name for node in shop.project.spec.nodes if node.name != old)):
                 stacks.docker("start", stacks.container(shop, node))
-        await_all(shop, at_work)
-    assert not at_work.lost()
+        recover_with_new_guard(shop, writers)
+    assert not writers.lost()
 
 
-@only_compose  # a process has no limit
-def test_a_container_that_runs_out_of_memory_is_replaced(shop: Cluster) -> None:
-    time.sleep(
-        1.5
-    )  # an end within a second of a command may be that command's own, and is left to the engine (seen.py)
+@only_compose  # local processes have no memory limit
+def test_out_of_memory_container_triggers_failover(shop: Cluster) -> None:
+    # An exit within a second of a command may be caused by that command, and is left to Docker.
+    time.sleep(1.5)
     old = support.primary_of(shop)
     limit = ("update", "--memory-swap", "192m", "--memory", "192m", stacks.container(shop, old))
-    with clients(shop) as at_work:
+    with clients(shop) as writers:
         stacks.docker(*limit)
         stacks.run_out_of_memory(shop, old)
         await_primary(shop, but=old)
-        at_work.await_writes()
+        writers.await_writes()
         stacks.docker(*(word.replace("192m", "8g") for word in limit))
-        await_whole(shop)
-    assert not at_work.lost()
+        await_healthy(shop)
+    assert not writers.lost()
     assert Problem.OUT_OF_MEMORY in events(shop, "guard failover")[-1]
 
 
-def test_a_command_that_waits_for_a_primary_that_is_gone_lets_the_guard_act(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The standby that it restarts can stream from nobody; and while a command works, the guard replaces no primary."""
+def test_restart_aborts_on_primary_loss_so_guard_can_act(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The restarted standby has no primary to stream from, and the guard does not fail over while a command runs."""
     old, standby, start = support.primary_of(shop), support.standby_of(shop), shop.runtime.start
 
     def start_alone(service: Service) -> None:
@@ -157,4 +151,4 @@ def test_a_command_that_waits_for_a_primary_that_is_gone_lets_the_guard_act(
     monkeypatch.setattr(shop.runtime, "start", start_alone)
     with guard_hold.hold(shop.project, "restart"), pytest.raises(NoPrimary, match="no primary answers"):
         restart.one(shop, standby, Quiet())
-    wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the guard to see to it")
+    wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the guard to fail over")

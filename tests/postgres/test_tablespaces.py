@@ -1,4 +1,4 @@
-"""Data outside a node's own folder or volume: found by every command, and nothing that would lose them begins."""
+"""Data outside a node's directory or volume: every command reports it, and none starts work that would lose it."""
 
 import re
 from collections.abc import Iterator
@@ -21,16 +21,16 @@ from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
 
-def quiet(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     pass
 
 
 @pytest.fixture
 def shop(shared: Cluster) -> Iterator[Cluster]:
-    """A pair: healthy before, and once the way out was taken, healthy afterwards."""
+    """A pair that is healthy before each test, and again after the tablespace is dropped."""
     yield shared
     primary = support.primary_of(shared)
-    support.sql(shared, primary, "DROP TABLE IF EXISTS far")  # two processes have written its files
+    support.sql(shared, primary, "DROP TABLE IF EXISTS far")  # two servers have written to its files
     support.sql(shared, primary, "DROP TABLESPACE IF EXISTS wide")
     for node in shared.engine.observe().nodes:
         if node.name != primary and shared.project.spec.runtime == "local":
@@ -38,8 +38,8 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     assert up(shared, Quiet()).health is Health.HEALTHY
 
 
-def made(cluster: Cluster) -> Path:
-    """A tablespace at a path that is no node's own, where every server can write."""
+def create_external_tablespace(cluster: Cluster) -> Path:
+    """Create a tablespace outside the nodes' directories, at a path that every server can write to."""
     where = cluster.project.root.parent / "space"
     if cluster.project.spec.runtime == "local":
         where.mkdir(exist_ok=True)
@@ -58,14 +58,14 @@ def made(cluster: Cluster) -> Path:
     return where
 
 
-def test_a_tablespace_outside_is_found_by_every_command_and_nothing_is_cloned(shop: Cluster) -> None:
-    where = made(shop)
+def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> None:
+    where = create_external_tablespace(shop)
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     agreed = assert_all_agree(shop)
     assert {("tablespace", "error", primary), ("tablespace", "error", standby)} <= agreed
-    told = next(f for f in status.observe(shop).findings if f.code == "tablespace")
-    assert f"wide of {told.node} is at {where}" in told.message
-    assert "DROP TABLESPACE wide" in (told.hint or "")
+    finding = next(f for f in status.observe(shop).findings if f.code == "tablespace")
+    assert f"wide of {finding.node} is at {where}" in finding.message
+    assert "DROP TABLESPACE wide" in (finding.hint or "")
     with pytest.raises(Refused, match="tablespace wide"):
         rebuild.plan(shop, standby)
     with pytest.raises(HaopError, match=r"the tablespace wide of .* lies at .*outside of"):
@@ -73,8 +73,8 @@ def test_a_tablespace_outside_is_found_by_every_command_and_nothing_is_cloned(sh
 
 
 @only_local  # containers do not share their files
-def test_a_second_server_in_the_same_files_is_not_started(shop: Cluster) -> None:
-    made(shop)
+def test_standby_sharing_tablespace_directory_is_not_started(shop: Cluster) -> None:
+    create_external_tablespace(shop)
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
     with pytest.raises(HaopError, match=r"tablespace \d+ of .* lies at .*space, outside of"):
@@ -83,11 +83,11 @@ def test_a_second_server_in_the_same_files_is_not_started(shop: Cluster) -> None
 
 
 @only_local
-def test_a_former_primary_does_not_rewind_into_the_files_of_the_new_one(shop: Cluster) -> None:
-    made(shop)
+def test_rewind_into_shared_tablespace_is_refused(shop: Cluster) -> None:
+    create_external_tablespace(shop)
     old, new = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(old)
-    assert failover.execute(shop, None, quiet).node == new
+    assert failover.execute(shop, None, ignore_event).node == new
     support.streaming(shop).data.readmit(old)
     shop.runtime.start(shop.engine.services()[old])
     wait_until(lambda: not support.streaming(shop).data.rejoining(old), deadline=60, waiting_for="its end")
@@ -95,8 +95,8 @@ def test_a_former_primary_does_not_rewind_into_the_files_of_the_new_one(shop: Cl
 
 
 @only_compose
-def test_a_container_with_data_beside_its_volume_is_neither_removed_nor_made_anew(shop: Cluster) -> None:
-    made(shop)
+def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cluster) -> None:
+    create_external_tablespace(shop)
     primary = support.primary_of(shop)
     containers = support.containers(shop).stack.containers
     before = {node.name: containers.id(node.name) for node in shop.project.spec.nodes}
@@ -116,15 +116,15 @@ def test_a_container_with_data_beside_its_volume_is_neither_removed_nor_made_ane
     assert {node.name: containers.id(node.name) for node in shop.project.spec.nodes} == before
 
 
-def test_a_setting_that_names_a_path_outside_is_found(shop: Cluster) -> None:
+def test_setting_with_external_path_is_reported(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.sql(shop, standby, "ALTER SYSTEM SET ident_file = '/etc/elsewhere.conf'")
     shop.runtime.stop(standby)
     shop.runtime.start(shop.engine.services()[standby])
     shop.engine.await_streaming(frozenset({standby}), 60)
-    told = [f.message for f in status.observe(shop).findings if f.code == "path-outside"]
+    messages = [f.message for f in status.observe(shop).findings if f.code == "path-outside"]
     assert "path-outside" in {code for code, _, _ in assert_all_agree(shop)}
     support.sql(shop, standby, "ALTER SYSTEM RESET ident_file")
     shop.runtime.stop(standby)
-    assert len(told) == 1
-    assert f"ident_file is /etc/elsewhere.conf on {standby}, outside its own folder" in told[0]
+    assert len(messages) == 1
+    assert f"ident_file is /etc/elsewhere.conf on {standby}, outside its own folder" in messages[0]

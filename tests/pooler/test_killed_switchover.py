@@ -1,4 +1,4 @@
-"""A switchover in whose middle haop, the guard or the pooler is killed: clients go on, and lose no write."""
+"""haop, the guard or the pooler is killed during a switchover: clients resume and lose no write."""
 
 import random
 import signal
@@ -17,8 +17,8 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, Haop, only_local
 from tests.failure_points import Timer, suspended
-from tests.guard.conftest import await_watching, await_whole
-from tests.pooler.support import answers, await_writes, clients, pooled, through
+from tests.guard.conftest import await_healthy, await_watching
+from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 from tests.support import Quiet
 
 VICTIMS = ({"haop"}, {"pooler"}, {"haop", "guard"}, {"guard"})
@@ -33,54 +33,54 @@ def shop(runtime: str) -> Iterator[Cluster]:
 @pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
 def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     """The pooler is paused, the old primary is fenced, and no standby is promoted."""
-    kill_beside_clients(shop, victims, "before haop.engines.streaming.members.Members.promote")
+    kill_switchover_under_load(shop, victims, "before haop.engines.streaming.members.Members.promote")
 
 
 @pytest.mark.soak_only
 @pytest.mark.repeated(20)
 def test_a_switchover_killed_at_a_random_instant_leaves_no_client_waiting(shop, repetition):
     instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0, 0.3), since="after checkpoint")
-    kill_beside_clients(shop, VICTIMS[repetition % len(VICTIMS)], r"after db\d follows", instant)
+    kill_switchover_under_load(shop, VICTIMS[repetition % len(VICTIMS)], r"after db\d follows", instant)
 
 
-def kill_beside_clients(shop, victims, at, sooner=None):
+def kill_switchover_under_load(shop, victims, at, sooner=None):
     before = rows(shop)
-    await_whole(shop)
+    await_healthy(shop)
     await_watching(shop)
-    with clients(through(shop), 5) as at_work:
+    with clients(pooler_dsn(shop), 5) as writers:
         switch_and_kill(shop, victims, at, sooner)
-        if victims in ({"haop"}, {"guard"}):  # the other one completes it, without an operator
-            await_writes(at_work)
+        if victims in ({"haop"}, {"guard"}):  # the surviving process completes the switchover
+            await_writes(writers)
         with guard_hold.hold(shop.project, "up"):
             up(shop, Quiet())
-        await_writes(at_work)
-    assert rows(shop) - before >= sum(client.written for client in at_work)
+        await_writes(writers)
+    assert rows(shop) - before >= sum(client.written for client in writers)
 
 
 @only_local  # the test signals single processes
-def test_a_frozen_pgbouncer_holds_up_no_switchover(haop: Haop, shop: Cluster) -> None:
+def test_frozen_pgbouncer_does_not_block_switchover(haop: Haop, shop: Cluster) -> None:
     """The guard waits for the command."""
-    await_whole(shop)
-    with clients(through(shop), 3) as at_work:
+    await_healthy(shop)
+    with clients(pooler_dsn(shop), 3) as writers:
         (frozen := pgbouncer(shop)).suspend()
         try:
             done = haop("-C", str(shop.project.root), "switchover", "--yes")
         finally:
             frozen.resume()
         assert done.code == 0, done.err
-        await_writes(at_work)
+        await_writes(writers)
 
 
-@only_local  # the same
-def test_pgbouncer_runs_exactly_as_long_as_its_script(shop: Cluster) -> None:
-    with clients(through(shop), 3) as at_work:
+@only_local  # see above
+def test_pgbouncer_is_restarted_by_and_exits_with_its_script(shop: Cluster) -> None:
+    with clients(pooler_dsn(shop), 3) as writers:
         pgbouncer(shop).kill()
-        await_writes(at_work)
+        await_writes(writers)
         psutil.Process(pgbouncer(shop).ppid()).kill()
-        wait_until(lambda: not answers(through(shop)), deadline=30, waiting_for="PgBouncer to end")
+        wait_until(lambda: not answers(pooler_dsn(shop)), deadline=30, waiting_for="PgBouncer to end")
         with guard_hold.hold(shop.project, "up"):
             up(shop, Quiet())
-        await_writes(at_work)
+        await_writes(writers)
 
 
 def pgbouncer(shop: Cluster) -> psutil.Process:
@@ -89,7 +89,7 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
 
 
 def switch_and_kill(shop, victims, at, sooner):
-    """The command stands still while the victims are killed."""
+    """Suspend the switchover command, and kill the victims meanwhile."""
     guard = process.running_guard(shop.project)
     assert guard
     with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:

@@ -1,4 +1,4 @@
-"""What clients saw, judged: nothing here knows what haop did, but for what it said is missing. Pure."""
+"""Check the clients' observations against the invariants. The only input from haop is its reports of missing WAL."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
@@ -7,9 +7,9 @@ from itertools import combinations
 
 from haop.model.lsn import Lsn
 
-# Two nodes may not be out of recovery together for longer.
+# The longest time for which two nodes may both be out of recovery.
 OVERLAP_SECONDS = 1.0
-# A row's commit comes a little after the position that the server told with it: others write in between.
+# A row's commit record comes slightly after the LSN that its INSERT returned, because other clients write too.
 _SLACK_BYTES = 2**16
 
 
@@ -18,26 +18,26 @@ class Ack:
     """A row that a server acknowledged. Times are of the machine's monotonic clock."""
 
     number: int
-    node: str  # as the server itself says
+    node: str  # as reported by the server
     timeline: int
-    lsn: Lsn  # where its WAL was, before the commit
+    lsn: Lsn  # the insert LSN before the commit
     sent: float
     at: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sighting:
-    """A server said that it is out of recovery, at some moment between these two."""
+    """A server reported that it is out of recovery, at some time between `begun` and `ended`."""
 
     node: str
-    started: str  # when its postmaster did: out of recovery, it stays so until it ends
+    started: str  # the postmaster's start time; once out of recovery, a postmaster stays so until it exits
     begun: float
     ended: float
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """WAL that is missing, as haop says; to a position that nobody can tell where `end` is None."""
+    """A range of WAL that haop reported as missing; `end` is None if the end is unknown."""
 
     begin: Lsn
     end: Lsn | None
@@ -45,53 +45,54 @@ class Gap:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A promise that was not kept."""
+    """A violated invariant."""
 
     kind: str
     message: str
 
 
 _LSN = r"[0-9A-F]{1,8}/[0-9A-F]{1,8}"
-_TOLD = re.compile(
+_MISSING_WAL = re.compile(
     rf"WAL(?:, (?P<begin>{_LSN}) to (?P<end>{_LSN}), (?:is|are)| after (?P<after>{_LSN}) (?:is|are|may be)) missing"
 )
 
 
-def told(text: str) -> tuple[Gap, ...]:
+def reported_gaps(text: str) -> tuple[Gap, ...]:
     """The WAL that a message says is missing.
 
-    >>> [gap] = told("4096 bytes of WAL, 0/5000148 to 0/5001148, are missing on db2 (they are in pg_wal of db1)")
+    >>> message = "4096 bytes of WAL, 0/5000148 to 0/5001148, are missing on db2 (they are in pg_wal of db1)"
+    >>> [gap] = reported_gaps(message)
     >>> str(gap.begin), str(gap.end)
     ('0/5000148', '0/5001148')
     """
     return tuple(
         Gap(Lsn.parse(match["begin"] or match["after"]), Lsn.parse(match["end"]) if match["end"] else None)
-        for match in _TOLD.finditer(text)
+        for match in _MISSING_WAL.finditer(text)
     )
 
 
 def lost(acks: Iterable[Ack], rows: Set[int]) -> list[Ack]:
-    """What was acknowledged, and is not there."""
+    """The acknowledged rows that are missing."""
     return [ack for ack in acks if ack.number not in rows]
 
 
 def judge_loss(missing: Sequence[Ack], gaps: Sequence[Gap]) -> list[Problem]:
-    """Nothing acknowledged is lost but where the missing WAL was told."""
-    untold = [ack for ack in missing if not any(_covers(gap, ack.lsn) for gap in gaps)]
-    if not untold:
+    """An acknowledged row may be lost only within WAL that haop reported as missing."""
+    unreported = [ack for ack in missing if not any(_covers(gap, ack.lsn) for gap in gaps)]
+    if not unreported:
         return []
-    first = min(untold, key=lambda ack: ack.at)
+    first = min(unreported, key=lambda ack: ack.at)
     return [
         Problem(
             "lost",
-            f"{len(untold)} acknowledged rows are gone and nothing says so; the first: {first.number} "
+            f"{len(unreported)} acknowledged rows are gone and nothing says so; the first: {first.number} "
             f"of {first.node}, timeline {first.timeline}, {first.lsn}",
         )
     ]
 
 
 def judge_split(acks: Sequence[Ack]) -> list[Problem]:
-    """No server takes a write after one of a later timeline has; and a timeline has one server."""
+    """No server acknowledges a write after a server on a later timeline has, and each timeline has only one primary."""
     found: list[Problem] = []
     first: dict[int, Ack] = {}
     for ack in sorted(acks, key=lambda ack: ack.at):
@@ -120,7 +121,7 @@ def judge_split(acks: Sequence[Ack]) -> list[Problem]:
 
 
 def judge_overlap(sightings: Iterable[Sighting]) -> list[Problem]:
-    """No two servers are out of recovery together for long. Only what is certain counts: a busy machine proves none."""
+    """No two servers are out of recovery together for long. Only proven overlap counts, so load causes no alarm."""
     certain: dict[tuple[str, str], tuple[float, float]] = {}
     for seen in sightings:
         begin, end = certain.get((seen.node, seen.started), (seen.ended, seen.begun))
@@ -134,7 +135,7 @@ def judge_overlap(sightings: Iterable[Sighting]) -> list[Problem]:
 
 
 def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
-    """Every standby has what the primary has, and nothing else."""
+    """Every standby has exactly the primary's rows."""
     return [
         Problem(
             "diverged",
@@ -147,5 +148,5 @@ def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
 
 
 def _covers(gap: Gap, lsn: Lsn) -> bool:
-    """Whether a row whose server was there then can be within the gap."""
+    """Whether a row that was inserted at `lsn` can lie within the gap."""
     return gap.begin.position <= lsn.position + _SLACK_BYTES and (gap.end is None or lsn <= gap.end)

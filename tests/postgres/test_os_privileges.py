@@ -1,6 +1,6 @@
-"""Other users of the machine, and whoever owns a project's folder, gain nothing through haop.
+"""Other OS users, and the owner of a project directory, gain no privileges through haop.
 
-What lies in the nodes' folders is the business of test_planted_paths.py. On processes: containers have their own walls.
+test_planted_paths.py covers files in the nodes' directories. Local only: containers have their own isolation.
 """
 
 import os
@@ -42,15 +42,15 @@ _SSL = struct.pack("!ii", 8, 80877103)
 
 
 class Impostor:
-    """Has taken the port of a server that is down, and asks whoever comes for the password in clear."""
+    """Listens on the port of a stopped server, and asks every client for a cleartext password."""
 
     def __init__(self, port: int) -> None:
         self.asked = 0
-        self.told: list[bytes] = []
+        self.passwords: list[bytes] = []
         self._listener = socket.create_server(("127.0.0.1", port))
 
     def listen(self) -> None:
-        with suppress(OSError):  # it is closed
+        with suppress(OSError):  # the listener was closed
             while True:
                 threading.Thread(target=self._talk, args=self._listener.accept()[:1], daemon=True).start()
 
@@ -59,10 +59,10 @@ class Impostor:
             while (said := client.recv(4096)) == _SSL:
                 client.sendall(b"N")
             if said:
-                self.asked += 1  # whoever is asked goes at once
+                self.asked += 1  # count first: the client disconnects immediately
                 client.sendall(_CLEARTEXT)
                 if said := client.recv(4096):
-                    self.told.append(said)
+                    self.passwords.append(said)
 
     def close(self) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)
@@ -70,15 +70,15 @@ class Impostor:
 
 
 @pytest.mark.quick
-def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
-    """A program of the servers' user would give commands to root's shell."""
+def test_subprocess_has_no_controlling_terminal() -> None:
+    """Otherwise a program of the servers' OS user could inject commands into root's shell."""
     program = "from haop.system.programs import run, watch; a = ('sh', '-c', 'true </dev/tty'); {}(a{})"
     for name, more in (("run", ""), ("watch", ", print")):
         child, terminal = pty.fork()
         if not child:
             os.execv(sys.executable, (sys.executable, "-c", program.format(name, more)))  # noqa: S606
         said = b""
-        with suppress(OSError):  # the terminal ends with who uses it
+        with suppress(OSError):  # the terminal closes when the child exits
             while piece := os.read(terminal, 4096):
                 said += piece
         os.close(terminal)
@@ -87,8 +87,8 @@ def test_what_haop_runs_cannot_type_into_its_terminal() -> None:
 
 
 @pytest.mark.quick
-def test_ctrl_c_ends_what_haop_runs(folder: Path) -> None:
-    """It has no terminal of its own, and may have begun something else."""
+def test_ctrl_c_stops_subprocess_and_its_children(folder: Path) -> None:
+    """The subprocess has no terminal to send it SIGINT, and may have started children."""
     script = f"trap 'echo cleaned > {folder}/told; exit' INT; sleep 300 & echo $! > {folder}/pid; wait"
     program = f"from haop.system.programs import run; run(('sh', '-c', {script!r}))"
     with subprocess.Popen((sys.executable, "-c", program), stderr=subprocess.DEVNULL) as haop:
@@ -110,10 +110,10 @@ def impostor(port: int) -> Iterator[Impostor]:
         there.close()
 
 
-def test_who_has_taken_a_dead_nodes_port_is_told_no_password(folder: Path) -> None:
-    """By haop, by what `haop dsn` prints, by the Django kit, by the node script of a peer."""
+def test_impostor_on_node_port_gets_no_password(folder: Path) -> None:
+    """Covers haop itself, the output of `haop dsn`, the Django kit and a peer's node script."""
     cluster = support.make_project(folder / "shop", postgres=require(18))
-    assert not support.local(cluster).tls, "else the certificate would tell who it is"
+    assert not support.local(cluster).tls, "with TLS, verification would reject the impostor"
     port = cluster.project.spec.nodes[0].port
     with impostor(port) as there:
         status.observe(cluster)
@@ -132,10 +132,10 @@ def test_who_has_taken_a_dead_nodes_port_is_told_no_password(folder: Path) -> No
             wait_until(lambda: there.asked > before, deadline=30, waiting_for="the node script to ask its peer")
         finally:
             support.end(cluster)
-        assert there.told == []
+        assert there.passwords == []
 
 
-def test_programs_that_haop_toml_names_never_run_as_root(folder: Path) -> None:
+def test_configured_bindir_never_runs_as_root(folder: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root can run something as root")
     major = require(15)
@@ -156,42 +156,40 @@ def test_programs_that_haop_toml_names_never_run_as_root(folder: Path) -> None:
             argv = (sys.executable, "-m", "haop", "-C", str(cluster.project.root), *command.split())
             done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd="/")
             assert_succeeded(command, done)
-        told = ran.read_text().splitlines()
-        assert len(told) > 5, "they did run"
-        assert [line for line in told if line.startswith("0 ")] == []
+        calls = ran.read_text().splitlines()
+        assert len(calls) > 5, "they did run"
+        assert [line for line in calls if line.startswith("0 ")] == []
     finally:
         support.end(cluster)
 
 
-def test_who_looks_while_the_first_up_makes_the_folders_is_not_refused(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """`haop logs --follow` beside it reads as the servers' user, whose the folders are only once they are given."""
+def test_logs_can_be_read_while_first_up_creates_directories(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A concurrent `haop logs --follow` reads as the servers' OS user, who owns the directories only after chown."""
     cluster = support.make_project(folder / "shop")
-    looks = []
-    give = os.chown
+    reads = []
+    real_chown = os.chown
 
     def chown(path: Path, *to: int, **options: bool) -> None:
-        looks.append([*cluster.runtime.logs(["db1"], newest_first=True)])
-        give(path, *to, **options)
+        reads.append([*cluster.runtime.logs(["db1"], newest_first=True)])
+        real_chown(path, *to, **options)
 
     monkeypatch.setattr(os, "chown", chown)
     try:
         cluster.runtime.start(cluster.services()["db1"])
     finally:
         support.end(cluster)
-    assert bool(looks) == (os.geteuid() == 0)
-    assert not any(looks), "nothing has run yet"
+    assert bool(reads) == (os.geteuid() == 0)
+    assert not any(reads), "nothing has run yet"
 
 
-def test_a_fence_ends_no_process_of_another_user(folder: Path) -> None:
-    """Where the data directory was, its user has put a link to the folder that another's server works in."""
+def test_fence_kills_no_process_of_another_user(folder: Path) -> None:
+    """The servers' OS user has replaced the data directory with a symlink to that of another user's server."""
     if os.geteuid() != 0:
         pytest.skip("only root could end it")
     cluster = support.make_project(folder / "shop")
     others = folder / "others"
     others.mkdir()
-    server = folder / processes.SERVER  # what the kernel calls it decides whether it counts as one
+    server = folder / processes.SERVER  # the process name decides whether it counts as a server
     shutil.copy("/bin/sleep", server)
     data = cluster.project.state / "local" / "db1" / "data"
     data.parent.mkdir(parents=True)
@@ -208,9 +206,9 @@ def test_a_fence_ends_no_process_of_another_user(folder: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-@pytest.mark.parametrize("somebody", [pwd.getpwnam("nobody").pw_uid, 3_000_000], ids=["named", "of a user's container"])
-def test_what_others_have_a_hand_in_decides_nothing(folder: Path, somebody: int) -> None:
-    """A haop.toml is looked for in the folders above, too; and whom it names root would end."""
+@pytest.mark.parametrize("uid", [pwd.getpwnam("nobody").pw_uid, 3_000_000], ids=["named", "of a user's container"])
+def test_project_files_writable_by_others_are_refused(folder: Path, uid: int) -> None:
+    """haop also searches parent directories for haop.toml, and root would kill the PIDs that are recorded there."""
     cluster = support.make_project(folder / "shop")
     root, open_to_all = cluster.project.root, folder / "open"
     record = cluster.project.state / "processes" / "db1.json"
@@ -224,11 +222,11 @@ def test_what_others_have_a_hand_in_decides_nothing(folder: Path, somebody: int)
         (open_to_all / "haop.toml").symlink_to(root / "haop.toml")
         for path in open_to_all.iterdir():
             if path.name != "work":
-                os.chown(path, somebody, -1, follow_symlinks=False)
+                os.chown(path, uid, -1, follow_symlinks=False)
         for _ in range(2):
             with pytest.raises(Refused, match=r"belongs to (nobody|3000000)|other users can write"):
                 load(open_to_all / "work")
-            for path in open_to_all.iterdir():  # and if root had made them
+            for path in open_to_all.iterdir():  # the second round uses files owned by root
                 os.chown(path, 0, -1, follow_symlinks=False)
         open_to_all.chmod(0o755)
         Cluster.of(load(open_to_all)).runtime.kill("db1")
@@ -237,8 +235,8 @@ def test_what_others_have_a_hand_in_decides_nothing(folder: Path, somebody: int)
 
 
 @pytest.mark.core("other-user")
-def test_root_becomes_who_owns_the_folder(folder: Path, other_user: dict[str, Any]) -> None:
-    """What lies there may have been put there for root to run, to write or to tell."""
+def test_root_drops_privileges_to_project_owner(folder: Path, other_user: dict[str, Any]) -> None:
+    """The owner may have planted files to make root run, overwrite or disclose something."""
     cluster = support.make_project(folder / "shop")
     root = cluster.project.root
     for path in (root, *root.rglob("*")):
@@ -251,7 +249,7 @@ def test_root_becomes_who_owns_the_folder(folder: Path, other_user: dict[str, An
     assert owners == {other_user["user"]}
     assert "User=nobody\n" in systemd.text(cluster.project), "its guard is nobody's, too"
     (root / ".env").unlink()
-    (root / ".env").touch()  # of root's
+    (root / ".env").touch()  # owned by root
     refused = subprocess.run(argv, capture_output=True, text=True, check=False, cwd="/")
     assert refused.returncode == 2
     assert ".env in it belongs to another user" in refused.stderr
@@ -261,7 +259,7 @@ def test_root_becomes_who_owns_the_folder(folder: Path, other_user: dict[str, An
     assert "user ID 3000000 can change" in refused.stderr
 
 
-def test_a_log_that_the_servers_user_has_numbered_keeps_nobody_waiting(folder: Path) -> None:
+def test_huge_log_file_number_does_not_block_logs(folder: Path) -> None:
     cluster = support.make_project(folder / "shop")
     logs = cluster.project.state / "local" / "db1"
     logs.mkdir(parents=True)

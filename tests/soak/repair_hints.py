@@ -1,4 +1,4 @@
-"""What haop itself says would mend a cluster: the commands in its hints, as an operator reads them. Pure."""
+"""Extract the repair commands from haop's hints, as an operator would read them. Pure functions."""
 
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -11,7 +11,7 @@ _WEIGHT = {"error": 0, "warning": 1, "info": 2}
 
 
 def commands(hint: str, nodes: Collection[str]) -> list[tuple[str, ...]]:
-    """The commands of a hint that change something, in its order; prose ends each.
+    """The commands in a hint that change the cluster, in order; each ends at the first word of prose.
 
     >>> commands("haop up brings it back; if its disk is gone: haop failover --to db2", {"db1", "db2"})
     [('up', '--yes'), ('failover', '--to', 'db2', '--yes')]
@@ -33,7 +33,7 @@ def commands(hint: str, nodes: Collection[str]) -> list[tuple[str, ...]]:
     return found
 
 
-def named(findings: Sequence[Mapping[str, Any]], nodes: Collection[str]) -> list[tuple[str, ...]]:
-    """The commands that the findings of `haop status --json` name, those of errors first."""
+def from_findings(findings: Sequence[Mapping[str, Any]], nodes: Collection[str]) -> list[tuple[str, ...]]:
+    """The commands in the hints of `haop status --json`, those of errors first."""
     ordered = sorted(findings, key=lambda finding: _WEIGHT[finding["severity"]])
     return list(dict.fromkeys(c for finding in ordered for c in commands(finding.get("hint") or "", nodes)))

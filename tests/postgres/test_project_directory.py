@@ -1,4 +1,4 @@
-"""The project's folder moved, lost, or there twice, beside its running cluster: told as that, nothing locked out."""
+"""A moved, deleted or duplicated project directory is reported, and the running cluster stays accessible."""
 
 import shutil
 from collections.abc import Iterator
@@ -23,20 +23,20 @@ def shop(runtime: str) -> Iterator[Cluster]:
         try:
             yield cluster
         finally:
-            with suppress(OSError):  # a test that failed has left it there
+            with suppress(OSError):  # a failed test may have left the directory moved
                 (folder / "moved").rename(folder / "shop")
 
 
 @pytest.fixture(autouse=True)
-def whole(shop: Cluster) -> Iterator[None]:
-    """Each test leaves everything as it was, and everything goes on meanwhile."""
+def cluster_undisturbed(shop: Cluster) -> Iterator[None]:
+    """Assert that the cluster is healthy after each test and that the primary was not restarted."""
     before = support.sql(shop, "db1", "SELECT pg_postmaster_start_time()")
     yield
     support.await_health(shop)
     assert support.sql(shop, "db1", "SELECT pg_postmaster_start_time()") == before
 
 
-def refused(haop: Haop, folder: Path, command: str, *says: str) -> None:
+def assert_refused(haop: Haop, folder: Path, command: str, *says: str) -> None:
     done = haop("-C", str(folder), command)
     assert done.code == 2, done
     assert done.err.count("error: ") == 1
@@ -44,49 +44,49 @@ def refused(haop: Haop, folder: Path, command: str, *says: str) -> None:
         assert word in done.err
 
 
-def test_a_folder_that_was_moved(shop: Cluster, haop: Haop) -> None:
+def test_moved_project_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     moved = root.rename(root.with_name("moved"))
     found = status.observe(Cluster.of(load(moved)))
     (finding,) = (f for f in found.findings if f.code == "folder-lost")
     assert f"db1 and db2 cannot be restarted: their files in {root}/.haop are gone" in finding.message
-    refused(haop, moved, "up", f"their files in {root}/.haop are gone", "haop down, haop up")
-    shutil.rmtree(root, ignore_errors=True)  # the engine makes the folders of a container that it starts again
+    assert_refused(haop, moved, "up", f"their files in {root}/.haop are gone", "haop down, haop up")
+    shutil.rmtree(root, ignore_errors=True)  # Docker recreates the mount directories of a restarted container
     moved.rename(root)
     assert haop("-C", str(root), "up").code == 0, "put back, everything is as it was"
 
 
-@only_compose  # the data of local servers are in it
-def test_haops_own_folder_that_was_deleted(shop: Cluster, haop: Haop) -> None:
+@only_compose  # local servers keep their data in .haop
+def test_deleted_state_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     root, state = shop.project.root, shop.project.state
     state.rename(root.with_name("kept"))
     codes = {f.code for f in status.observe(Cluster.of(load(root))).findings}
     assert "folder-lost" in codes
-    refused(haop, root, "up", f"their files in {root}/.haop are gone")
-    refused(haop, root, "render", "has no certificate authority, but ", f"started from {root}")
+    assert_refused(haop, root, "up", f"their files in {root}/.haop are gone")
+    assert_refused(haop, root, "render", "has no certificate authority, but ", f"started from {root}")
     shutil.rmtree(state, ignore_errors=True)
     root.with_name("kept").rename(state)
     assert haop("-C", str(root), "up").code == 0
 
 
-def test_a_second_checkout_with_the_same_secrets(shop: Cluster, haop: Haop) -> None:
+def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     second = root.with_name("second")
     shutil.copytree(root, second, ignore=shutil.ignore_patterns(".haop"))
     if shop.project.spec.runtime == "local":
         port = shop.project.spec.nodes[0].port
-        refused(haop, second, "up", f"port {port} of db1 is in use by process", f"{root}/.haop/local/db1/data")
-        told = haop("-C", str(second), "status")
-        assert f"{root}/.haop/local/db1/data" in told.out.replace("\n", ""), told.out
+        assert_refused(haop, second, "up", f"port {port} of db1 is in use by process", f"{root}/.haop/local/db1/data")
+        done = haop("-C", str(second), "status")
+        assert f"{root}/.haop/local/db1/data" in done.out.replace("\n", ""), done.out
     else:
-        refused(haop, second, "up", "has no certificate authority, but ", f"they were started from {root}")
+        assert_refused(haop, second, "up", "has no certificate authority, but ", f"they were started from {root}")
     assert not (second / ".haop" / "tls").exists()
     shutil.rmtree(second)
 
 
-@only_local  # the same files on both, and quick here
-def test_a_project_in_a_repository(folder: Path, haop: Haop, runtime: str) -> None:
-    """`init` and the first `up` say what git would delete; with a link to haop.toml both lie elsewhere."""
+@only_local  # the files are the same on both runtimes, and local is faster
+def test_project_in_git_repository_warns_of_git_clean(folder: Path, haop: Haop, runtime: str) -> None:
+    """`init` and the first `up` warn, unless haop.toml is a symlink and .env and .haop are outside the repository."""
     (folder / "work" / ".git").mkdir(parents=True)
     ports = str(support.free_ports(2))
     made = haop("init", "work/shop", "--runtime", runtime, "--first-port", ports)
@@ -103,7 +103,7 @@ def test_a_project_in_a_repository(folder: Path, haop: Haop, runtime: str) -> No
         assert [path.name for path in (folder / "work/shop").iterdir()].count(".haop") == 0
         (elsewhere / ".git").mkdir()
         (elsewhere / ".haop/events.jsonl").unlink()
-        told = [haop("-C", "elsewhere", "up").err for _ in range(2)]
-        assert ["git clean -x" in text for text in told] == [True, False]
+        errors = [haop("-C", "elsewhere", "up").err for _ in range(2)]
+        assert ["git clean -x" in text for text in errors] == [True, False]
     finally:
         support.end(Cluster.of(load(elsewhere)))

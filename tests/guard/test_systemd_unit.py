@@ -1,7 +1,7 @@
-"""The guard's unit of systemd.
+"""The guard's systemd unit.
 
-No service manager runs where tests run, so what is in its place is a program of that name: it does of `systemctl` what
-the commands need, and starts the unit's own ExecStart, in its WorkingDirectory, with its Environment.
+systemd does not run where the tests run, so a fake `systemctl` implements what the commands need. It starts the
+unit's ExecStart with the unit's WorkingDirectory and environment.
 """
 
 import re
@@ -34,7 +34,7 @@ with (folder / "asked").open("a") as asked:
 if (folder / "broken").exists() and words[0] == "enable":
     sys.exit("Failed to enable unit: Access denied")
 lines = [line.partition("=") for file in folder.glob("*.service") for line in file.read_text().splitlines()]
-told = {{key: value for key, _, value in lines}}
+settings = {{key: value for key, _, value in lines}}
 if words[0] == "is-active":
     sys.exit(0 if (folder / "active").exists() else 3)
 if words[0] == "restart":
@@ -43,11 +43,11 @@ if words[0] == "restart":
         time.sleep(0.05)
 if words[0] == "restart" or (words[0] == "enable" and not (folder / "active").exists()):
     environment = {{"PATH": "/usr/bin:/bin"}}
-    if file := told.get("EnvironmentFile"):
+    if file := settings.get("EnvironmentFile"):
         for name, value in re.findall(r'(?m)^(\\w+)="(.*)"$', Path(file.removeprefix("-")).read_text()):
             environment[name] = re.sub(r"\\\\(.)", r"\\1", value)
-    argv = [word.replace("%%", "%").replace("$$", "$") for word in shlex.split(told["ExecStart"])]
-    guard = subprocess.Popen(argv, env=environment, cwd=told["WorkingDirectory"].replace("%%", "%"),
+    argv = [word.replace("%%", "%").replace("$$", "$") for word in shlex.split(settings["ExecStart"])]
+    guard = subprocess.Popen(argv, env=environment, cwd=settings["WorkingDirectory"].replace("%%", "%"),
         start_new_session=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     (folder / "pid").write_text(str(guard.pid))
 """
@@ -55,7 +55,7 @@ if words[0] == "restart" or (words[0] == "enable" and not (folder / "active").ex
 
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
-    """In a folder whose name needs quoting."""
+    """A project in a directory whose name needs quoting."""
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "my shop 100%", runtime="local", guard=True)) as cluster,
@@ -77,7 +77,7 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_the_unit_starts_a_guard_that_is_the_only_one_and_goes_with_it(shop: Cluster, systemd: Path) -> None:
+def test_systemd_unit_install_replaces_guard_and_uninstall_removes_unit(shop: Cluster, systemd: Path) -> None:
     before = process.running_guard(shop.project)
     assert before
     there = unit.install(shop.project)
@@ -94,7 +94,7 @@ def test_the_unit_starts_a_guard_that_is_the_only_one_and_goes_with_it(shop: Clu
     process.ensure(shop.project)
 
 
-def test_its_guard_gets_the_commands_environment_and_no_other_user_reads_it(shop, systemd, monkeypatch):
+def test_systemd_unit_gets_environment_from_private_file(shop, systemd, monkeypatch):
     proxy = 'http://me:top$e"cr\\et@127.0.0.1:9'
     monkeypatch.setenv("HTTPS_PROXY", proxy)
     monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
@@ -114,7 +114,7 @@ def test_its_guard_gets_the_commands_environment_and_no_other_user_reads_it(shop
     process.ensure(shop.project)
 
 
-def test_a_unit_without_environment_file_is_completed_and_an_edited_file_is_kept(shop, systemd):
+def test_systemd_install_adds_environment_file_and_keeps_edits(shop, systemd):
     path, wanted = unit.path(shop.project), unit.text(shop.project)
     path.write_text(re.sub(r"EnvironmentFile=.*\n", "", wanted))
     unit.install(shop.project)
@@ -126,13 +126,13 @@ def test_a_unit_without_environment_file_is_completed_and_an_edited_file_is_kept
     assert file.read_text() == edited
 
 
-def test_a_variable_cannot_add_lines_to_the_unit(shop, monkeypatch):
+def test_systemd_unit_rejects_newline_in_variable(shop, monkeypatch):
     monkeypatch.setenv("DOCKER_CONTEXT", "one\ntwo")
     with pytest.raises(Refused, match="'DOCKER_CONTEXT' contains a control character"):
         unit.text(shop.project)
 
 
-def test_variables_that_the_guard_does_not_need_do_not_prevent_the_unit(shop, systemd, monkeypatch):
+def test_systemd_unit_ignores_unneeded_variables(shop, systemd, monkeypatch):
     monkeypatch.setenv("DOCKER_AUTH_CONFIG", '{"auths": {}}')
     monkeypatch.setenv("DOCKER_NOTE", "two\nlines")
     guard = unit.install(shop.project)
@@ -142,7 +142,7 @@ def test_variables_that_the_guard_does_not_need_do_not_prevent_the_unit(shop, sy
     process.ensure(shop.project)
 
 
-def test_a_unit_that_somebody_has_edited_is_left_alone(shop: Cluster, systemd: Path) -> None:
+def test_edited_systemd_unit_is_kept(shop: Cluster, systemd: Path) -> None:
     path = unit.path(shop.project)
     path.write_text(f"{unit.text(shop.project)}Nice=5\n")
     with pytest.raises(Refused, match="with other content than haop would write"):
@@ -154,7 +154,7 @@ def test_a_unit_that_somebody_has_edited_is_left_alone(shop: Cluster, systemd: P
     assert path.exists()
 
 
-def test_a_unit_that_systemd_does_not_take_is_gone_again(shop: Cluster, systemd: Path) -> None:
+def test_systemd_unit_is_removed_if_enable_fails(shop: Cluster, systemd: Path) -> None:
     (systemd / "broken").touch()
     with pytest.raises(CommandFailed, match="Access denied"):
         unit.install(shop.project)
@@ -162,7 +162,7 @@ def test_a_unit_that_systemd_does_not_take_is_gone_again(shop: Cluster, systemd:
     process.ensure(shop.project)
 
 
-def test_where_no_systemd_runs_it_says_so_and_prints_what_it_would_write(shop: Cluster, haop: Haop) -> None:
+def test_install_without_systemd_is_refused_but_print_works(shop: Cluster, haop: Haop) -> None:
     root = str(shop.project.root)
     if not unit._MANAGER.is_dir():
         refused = haop("-C", root, "guard", "install")
@@ -172,20 +172,20 @@ def test_where_no_systemd_runs_it_says_so_and_prints_what_it_would_write(shop: C
     assert printed.out == unit.text(shop.project)
     line = next(line for line in printed.out.splitlines() if line.startswith("ExecStart="))
     argv = [word.replace("%%", "%") for word in shlex.split(line.removeprefix("ExecStart="))]
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)  # another guard watches
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)  # a guard is already running
     assert done.returncode == 2
     assert "a guard is already running for this cluster" in done.stderr
 
 
-def test_a_guard_is_stopped_without_a_question(shop: Cluster, haop: Haop) -> None:
-    """Nothing is lost by it; there is no terminal here that could be asked."""
+def test_guard_stop_needs_no_confirmation(shop: Cluster, haop: Haop) -> None:
+    """Stopping the guard loses no data. The test has no terminal, so a prompt would fail."""
     assert process.running_guard(shop.project)
     done = haop("-C", str(shop.project.root), "guard", "stop")
     assert (done.code, done.out.partition(" (")[0]) == (0, "guard stopped"), done
     process.ensure(shop.project)
 
 
-def test_what_failed_is_recorded_in_an_operators_words(shop: Cluster) -> None:
+def test_failed_action_is_audited_with_readable_name(shop: Cluster) -> None:
     for decision in get_args(Decision):
         assert re.fullmatch("[a-z ]+", decision.what), decision
     Acts(shop, Problems()).report_problem(BringBack.what, HaopError("it does not start"), "db2")

@@ -1,4 +1,4 @@
-"""A guard that outlives what goes wrong in itself, is the only one, and says so where it does nothing."""
+"""The guard survives internal errors, runs only once per cluster, and is reported when it stalls."""
 
 import errno
 import os
@@ -31,15 +31,15 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local
 from tests.guard.clients import clients
-from tests.guard.conftest import await_primary, await_whole
+from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
 
 @contextmanager
-def watching(cluster: Cluster) -> Iterator[None]:
-    """A guard in this process, whose functions can be made to fail; the other one has ended."""
+def guard_in_process(cluster: Cluster) -> Iterator[None]:
+    """Replace the guard with one in this process, so that its functions can be patched."""
     process.stop(cluster.project)
     until = threading.Event()
     with process.hold_lock(cluster.project) as lock:
@@ -47,24 +47,26 @@ def watching(cluster: Cluster) -> Iterator[None]:
         thread = threading.Thread(target=made.run, args=(until,))
         thread.start()
         try:
-            wait_until(lambda: told(cluster).get("primary"), deadline=60, waiting_for="the guard to see the primary")
+            wait_until(
+                lambda: guard_status(cluster).get("primary"), deadline=60, waiting_for="the guard to see the primary"
+            )
             yield
             assert thread.is_alive(), "it has ended"
         finally:
             until.set()
             thread.join()
-            print("it saw", told(cluster))
+            print("it saw", guard_status(cluster))
             lock.release()
             process.ensure(cluster.project)
 
 
-def told(cluster: Cluster) -> dict[str, Any]:
+def guard_status(cluster: Cluster) -> dict[str, Any]:
     there = process.running_guard(cluster.project)
     return dict(process.status_of(cluster.project, there)) if there else {}
 
 
 def failing(times: int, error: Exception, function: Callable[..., Any]) -> Callable[..., Any]:
-    """The same function, but that its first calls fail."""
+    """Wrap a function so that its first `times` calls raise `error`."""
     left = iter(range(times))
 
     def called(*arguments: Any, **named: Any) -> Any:
@@ -75,7 +77,7 @@ def failing(times: int, error: Exception, function: Callable[..., Any]) -> Calla
     return called
 
 
-def test_whatever_fails_in_it_it_goes_on_and_fails_over(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_guard_fails_over_despite_internal_errors(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, full = support.primary_of(shop), OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), "somewhere")
     refused = iter((True, True))
 
@@ -91,63 +93,63 @@ def test_whatever_fails_in_it_it_goes_on_and_fails_over(shop: Cluster, monkeypat
         ProbeConnection, "ask", failing(2, OSError(errno.EMFILE, os.strerror(errno.EMFILE)), ProbeConnection.ask)
     )
     monkeypatch.setattr(intent, "begin", failing(9, full, intent.begin))
-    its = Cluster.of(shop.project)
+    patched = Cluster.of(shop.project)
     gone = HaopError("cannot look at db1: Connection aborted.")
-    vars(its.runtime)["exits"] = failing(1, gone, failing(1, OSError(errno.EIO, "an error"), its.runtime.exits))
-    with watching(its), clients(shop) as at_work:
-        wait_until(lambda: "Connection aborted" in str(told(shop)), deadline=30, waiting_for="it to say so")
-        vars(its.engine)["observe"] = failing(2, ValueError("an unknown answer"), its.engine.observe)
+    vars(patched.runtime)["exits"] = failing(1, gone, failing(1, OSError(errno.EIO, "an error"), patched.runtime.exits))
+    with guard_in_process(patched), clients(shop) as writers:
+        wait_until(
+            lambda: "Connection aborted" in str(guard_status(shop)), deadline=30, waiting_for="the problem report"
+        )
+        vars(patched.engine)["observe"] = failing(2, ValueError("an unknown answer"), patched.engine.observe)
         shop.runtime.kill(old)
         await_primary(shop, but=old)
-        at_work.await_writes()
-        await_whole(shop)
-        # What is over is not shown any more.
-        wait_until(lambda: told(shop)["trouble"] == [], deadline=120, waiting_for="the guard to see no trouble")
-    assert not at_work.lost()
+        writers.await_writes()
+        await_healthy(shop)
+        # Resolved problems are no longer shown.
+        wait_until(lambda: guard_status(shop)["trouble"] == [], deadline=120, waiting_for="the guard to see no trouble")
+    assert not writers.lost()
     assert any("a broken invariant" in detail for detail in events(shop, "guard decide"))
 
 
-def test_a_primary_that_answers_again_is_not_replaced_on_old_news(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A guard that has never heard it replaces it after 20 s, once there is a candidate: no instant earlier counts."""
+def test_no_failover_on_stale_observations(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A guard that never reached the primary fails over after 20 s, once it has a candidate; it must probe again."""
     old = support.primary_of(shop)
     late = iter([FailOver(old, "no answer for 30 s", candidate_verified=False)])
     monkeypatch.setattr("haop.guard.loop.decide", lambda *arguments: next(late, None) or decide(*arguments))
-    with watching(Cluster.of(shop.project)):
-        wait_until(lambda: events(shop, "guard failover"), deadline=60, waiting_for="it to be refused")
+    with guard_in_process(Cluster.of(shop.project)):
+        wait_until(lambda: events(shop, "guard failover"), deadline=60, waiting_for="the failover to be refused")
         assert support.primary_of(shop) == old
         assert not shop.runtime.state(old).fenced
     assert "no answer for 30 s" in events(shop, "guard failover")[-1]
 
 
-@only_local  # the lock and the process are the same
-def test_a_guard_whose_lock_is_removed_takes_it_again_and_of_two_one_remains(shop: Cluster) -> None:
+@only_local  # the lock and the process are the same on both runtimes
+def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster) -> None:
     project, before = shop.project, process.running_guard(shop.project)
     assert before
     shutil.rmtree(project.state / "guard")
     wait_until(lambda: process.running_guard(project), deadline=30, waiting_for="the guard to take the lock again")
-    assert running(shop) == [before.pid]
-    os.kill(before.pid, signal.SIGSTOP)  # so that it cannot be quicker
+    assert guard_pids(shop) == [before.pid]
+    os.kill(before.pid, signal.SIGSTOP)  # so that it cannot retake the lock first
     shutil.rmtree(project.state / "guard")
     after = process.ensure(project)
     assert after
-    assert {*running(shop)} == {before.pid, after.pid}
+    assert {*guard_pids(shop)} == {before.pid, after.pid}
     os.kill(before.pid, signal.SIGCONT)
-    wait_until(lambda: running(shop) == [after.pid], deadline=30, waiting_for="one of two guards to end")
+    wait_until(lambda: guard_pids(shop) == [after.pid], deadline=30, waiting_for="one of two guards to end")
     os.kill(after.pid, signal.SIGSTOP)
     shutil.rmtree(project.state / "guard")
     process.stop(project)
-    assert not running(shop), "a guard without a lock outlived its end"
+    assert not guard_pids(shop), "a guard without a lock outlived its end"
     process.ensure(project)
 
 
-def running(cluster: Cluster) -> list[int]:
+def guard_pids(cluster: Cluster) -> list[int]:
     return pids.running(process.argv(cluster.project)[1:], cluster.project.root)
 
 
-@only_local  # the same
-def test_a_guard_that_is_stopped_is_a_finding_and_up_starts_another(shop: Cluster, haop: Haop) -> None:
+@only_local  # see above
+def test_frozen_guard_is_reported_and_replaced_by_up(shop: Cluster, haop: Haop) -> None:
     root, before = str(shop.project.root), process.running_guard(shop.project)
     assert before
     assert haop("-C", root, "guard", "status").code == 0
@@ -179,14 +181,14 @@ while not until.is_set():
 
 
 @pytest.mark.quick
-def test_what_waits_for_news_ends_though_it_was_stopped_for_longer_than_it_waits() -> None:
-    """As a guard that hangs, or a machine that slept, and then is told to end."""
+def test_probe_loop_handles_sigterm_after_sigstop() -> None:
+    """As when a guard was frozen, or its machine suspended, and then receives SIGTERM."""
     with subprocess.Popen((sys.executable, "-c", WAITS), stdout=subprocess.PIPE) as child:
         try:
             assert child.stdout
             assert child.stdout.readline() == b"waits\n"
             child.send_signal(signal.SIGSTOP)
-            time.sleep(0.5)  # longer than it waits
+            time.sleep(0.5)  # longer than the loop's timeout
             child.send_signal(signal.SIGTERM)
             child.send_signal(signal.SIGCONT)
             assert child.wait(timeout=30) == 0
@@ -194,7 +196,7 @@ def test_what_waits_for_news_ends_though_it_was_stopped_for_longer_than_it_waits
             child.kill()
 
 
-def test_a_healthy_cluster_wakes_no_guard_and_a_node_that_ends_does(shop: Cluster) -> None:
+def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
     process.stop(shop.project)
     until = threading.Event()
     probes = Probes(shop, until, Problems())
@@ -217,10 +219,8 @@ def test_a_healthy_cluster_wakes_no_guard_and_a_node_that_ends_does(shop: Cluste
         process.ensure(shop.project)
 
 
-def test_a_runtime_that_answers_slowly_keeps_no_node_from_coming_back(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A fenced node is looked at in each turn; what servers said before such a look is old after it."""
+def test_slow_runtime_does_not_block_rejoin(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The guard inspects a fenced node in every cycle; a slow inspection makes earlier probe results stale."""
     look = Acts.look
 
     def slowly(*given: Any, **named: Any) -> Look:
@@ -229,11 +229,11 @@ def test_a_runtime_that_answers_slowly_keeps_no_node_from_coming_back(
         return found
 
     old = support.primary_of(shop)
-    with watching(shop):
+    with guard_in_process(shop):
         monkeypatch.setattr(Acts, "look", slowly)
         shop.runtime.kill(old)
         await_primary(shop, but=old)
-        await_whole(shop)
+        await_healthy(shop)
 
 
 def codes(cluster: Cluster) -> set[str]:
@@ -241,12 +241,12 @@ def codes(cluster: Cluster) -> set[str]:
 
 
 @pytest.mark.quick
-def test_a_problem_that_is_not_reported_again_is_forgotten() -> None:
+def test_problem_expires_unless_reported_again() -> None:
     problems = Problems()
     assert problems.report("db1", "it is gone", lasts=0.2)
     assert not problems.report("db1", "it is gone", lasts=0.2), "logged at intervals"
     problems.report("db2", "it is gone", lasts=3600)
     assert problems.current() == ["db1: it is gone", "db2: it is gone"]
-    wait_until(lambda: problems.current() == ["db2: it is gone"], deadline=10, waiting_for="it to be forgotten")
+    wait_until(lambda: problems.current() == ["db2: it is gone"], deadline=10, waiting_for="the problem to expire")
     problems.clear("db2")
     assert not problems.current()

@@ -1,4 +1,4 @@
-"""A primary that lives and says no, in any language, is not gone: for the guard, and for every command."""
+"""A primary that refuses connections is not treated as down by the guard or any command, whatever lc_messages is."""
 
 import subprocess
 import time
@@ -16,25 +16,25 @@ from haop.operations import status
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
-from tests.guard.conftest import await_primary, await_whole
+from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
 from tests.postgres.agreement import assert_all_agree
 
 SPANISH = "es_ES.UTF-8"
-# Longer than the guard needs to give up a primary that is silent, or that lets nobody in.
+# Longer than the guard waits before it fails over from a primary that is unresponsive or refuses connections.
 LONG_SECONDS = 6.0
 
 
 @pytest.fixture(scope="module")
 def shared(runtime: str) -> Iterator[Cluster]:
-    """Debian's build has the catalogues of messages, the wheel's has none."""
+    """Uses Debian's build, which has message translations; the wheel has none."""
     if runtime == "local" and "es_ES.utf8" not in subprocess.check_output(("locale", "-a"), text=True):
         pytest.skip(f"this machine has no {SPANISH}: localedef -i es_ES -f UTF-8 {SPANISH}")
     major, small = require(15, runtime), {"max_connections": "12", "superuser_reserved_connections": "2"}
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, postgres=major, guard=True, parameters=small)
         with support.running(made) as cluster:
-            # What a server says is the same in a container, where a locale takes a minute to make.
+            # Messages are the same in a container, where generating a locale takes a minute.
             for node in cluster.project.spec.nodes if runtime == "local" else ():
                 support.sql(cluster, node.name, f"ALTER SYSTEM SET lc_messages = '{SPANISH}'")
                 support.sql(cluster, node.name, "SELECT pg_reload_conf()")
@@ -42,14 +42,14 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 
 @contextmanager
-def full(cluster: Cluster, node: str) -> Iterator[None]:
-    """Every connection of a node is taken, the guard's too: it gets no other."""
+def connections_exhausted(cluster: Cluster, node: str) -> Iterator[None]:
+    """Occupy all of the node's max_connections, including the guard's connection."""
     taken: list[psycopg.Connection[tuple[object, ...]]] = []
 
     def take() -> bool:
         try:
             taken.append(support.connect(cluster, node, cluster.accounts.admin))
-        except psycopg.OperationalError:  # whoever else has one, for a moment or for long, loses it
+        except psycopg.OperationalError:  # terminate all other sessions and take their places
             mine = [link.info.backend_pid for link in taken]
             others = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> ALL(%s)"
             return not taken[0].execute(f"SELECT pg_terminate_backend(pid) {others}", [mine]).fetchall()
@@ -63,9 +63,9 @@ def full(cluster: Cluster, node: str) -> Iterator[None]:
             link.close()
 
 
-def test_a_primary_without_room_is_degraded_and_nobody_replaces_it(shop: Cluster, haop: Haop) -> None:
+def test_primary_at_max_connections_is_degraded_without_failover(shop: Cluster, haop: Haop) -> None:
     root, primary = str(shop.project.root), support.primary_of(shop)
-    with full(shop, primary):
+    with connections_exhausted(shop, primary):
         begun = time.monotonic()
         while time.monotonic() - begun < LONG_SECONDS:
             found = status.observe(shop)
@@ -74,14 +74,14 @@ def test_a_primary_without_room_is_degraded_and_nobody_replaces_it(shop: Cluster
             time.sleep(0.5)
         assert haop("-C", root, "status").code == 3
         done = haop("-C", root, "failover", "--yes")
-        told = f"{primary} is running as primary, but refuses haop's connections: all connections are in use"
-        assert (done.code, told in done.err) == (2, True), done.err
+        message = f"{primary} is running as primary, but refuses haop's connections: all connections are in use"
+        assert (done.code, message in done.err) == (2, True), done.err
         assert haop("-C", root, "check").code == 3
         assert ("connections-full", "error", primary) in assert_all_agree(shop)
         assert haop("-C", root, "psql", "-c", "SELECT 1").code == 3
         assert "connections-full" in haop("-C", root, "doctor").out
         place = {"host": "127.0.0.1", "port": str(shop.runtime.endpoint(primary).port)}
-        with pytest.raises(ConnectionDenied):  # and no outage
+        with pytest.raises(ConnectionDenied):  # not treated as an outage
             ClusterConnection.connect(**place, **shop.accounts.application.parameters())
         lines = shop.runtime.logs([primary], follow=False, since=None)
         assert {line.level for line in lines if line.code == "53300"} == {"fatal"}
@@ -89,7 +89,7 @@ def test_a_primary_without_room_is_degraded_and_nobody_replaces_it(shop: Cluster
     assert support.primary_of(shop) == primary
 
 
-def test_a_password_that_changed_is_no_failure_and_up_sets_it(shop: Cluster, haop: Haop) -> None:
+def test_changed_password_causes_no_failover_and_up_applies_it(shop: Cluster, haop: Haop) -> None:
     root, primary, env = str(shop.project.root), support.primary_of(shop), shop.project.root / ".env"
     kept = env.read_text()
     env.write_text(kept.replace(f"POSTGRES_PASSWORD={shop.secrets.postgres_password}", "POSTGRES_PASSWORD=another"))
@@ -108,8 +108,8 @@ def test_a_password_that_changed_is_no_failure_and_up_sets_it(shop: Cluster, hao
     assert not events(shop, "guard failover")
 
 
-def test_a_primary_that_is_gone_is_replaced_in_any_language(shop: Cluster) -> None:
+def test_failover_works_with_translated_messages(shop: Cluster) -> None:
     old = support.primary_of(shop)
     shop.runtime.kill(old)
     await_primary(shop, but=old)
-    await_whole(shop)
+    await_healthy(shop)

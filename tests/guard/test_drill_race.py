@@ -1,4 +1,4 @@
-"""A guard may be quicker than the drill that watches it."""
+"""The guard may repair a fault before the drill has observed it."""
 
 from haop.cluster import Cluster
 from haop.drills.catalogue.processes import Kill
@@ -9,8 +9,8 @@ from haop.system.waiting import wait_until
 from tests.support import Quiet
 
 
-class Late(Kill):
-    """As on a busy machine: the drill looks only when the node runs again."""
+class SlowKill(Kill):
+    """Simulates a busy machine: the drill checks the fault only after the node is running again."""
 
     def inject(self, stage: Stage) -> None:
         assert self.proof(stage) is None
@@ -18,6 +18,6 @@ class Late(Kill):
         wait_until(stage.all_stream, deadline=90, waiting_for="the old primary to follow")
 
 
-def test_a_fault_that_the_guard_has_already_repaired_is_proven(shop: Cluster) -> None:
-    verdict = DrillRun(shop, Late(), Quiet()).run().verdict
+def test_drill_is_conclusive_after_early_repair(shop: Cluster) -> None:
+    verdict = DrillRun(shop, SlowKill(), Quiet()).run().verdict
     assert verdict.word is not Result.INCONCLUSIVE, verdict

@@ -1,4 +1,4 @@
-"""The log of a local node is rotated while its server runs: bounded, without a loss, and read whole."""
+"""Log rotation on a running local node: the size is bounded, and every entry can be read."""
 
 import re
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ FILES, BYTES = 4, 2**16
 
 @pytest.fixture(scope="module")
 def shop(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """With logs of 64 kB, so that a few statements fill one."""
+    """A cluster with log files of 64 kB, so that a few statements fill one."""
     with support.folder() as folder:
         root = support.make_project(folder / "shop").project.root
         config = root / "haop.toml"
@@ -29,61 +29,63 @@ def shop(request: pytest.FixtureRequest) -> Iterator[Cluster]:
             yield cluster
 
 
-def files(cluster: Cluster, node: str = "db1") -> list[Path]:
-    """The newest first."""
+def log_files(cluster: Cluster, node: str = "db1") -> list[Path]:
+    """The node's log files, newest first."""
     found = (cluster.project.state / "local" / node).glob("log*")
     return sorted(path for path in found if path.suffix != ".alive")
 
 
-def say(cluster: Cluster, mark: str, length: int = 1000) -> None:
-    """Leave an entry of two lines in the log."""
+def log_entry(cluster: Cluster, mark: str, length: int = 1000) -> None:
+    """Write a two-line entry to the log."""
     text = f"DO $$ BEGIN RAISE LOG '%', '{mark} begins {'x' * length}' || chr(10) || '{mark} ends'; END $$"
     support.sql(cluster, "db1", text)
 
 
-def fill(cluster: Cluster, mark: str, times: int) -> None:
-    """Until it is rotated once more."""
-    newest = files(cluster)[0].stat().st_ino
+def fill_log(cluster: Cluster, mark: str, times: int) -> None:
+    """Write entries, and wait for the next rotation."""
+    newest = log_files(cluster)[0].stat().st_ino
     for number in range(times):
-        say(cluster, f"{mark}-{number}")
+        log_entry(cluster, f"{mark}-{number}")
     wait_until(
-        lambda: (now := files(cluster)[0]).name == "log" and now.stat().st_ino != newest,
+        lambda: (now := log_files(cluster)[0]).name == "log" and now.stat().st_ino != newest,
         deadline=60,
         pause=0.1,
         waiting_for="the log to be rotated",
     )
 
 
-def test_a_running_server_fills_its_log_and_nothing_is_lost_or_unbounded(shop: Cluster) -> None:
+def test_log_rotation_is_bounded_and_loses_no_entry(shop: Cluster) -> None:
     assert up(shop, Quiet()).health is Health.HEALTHY
     followed = shop.runtime.logs(["db1"], follow=True, since=None)
-    per_file = BYTES // 2000  # each is there twice, as what was said and as the statement: more than one file, not two
-    fill(shop, "first", per_file)
+    per_file = BYTES // 2000  # each entry is logged twice, as message and statement: this fills one file but not two
+    fill_log(shop, "first", per_file)
     assert up(shop, Quiet()).health is Health.HEALTHY, "up leaves the log to the server"
     for turn in range(FILES - 2):
-        fill(shop, f"more-{turn}", per_file)
-    say(shop, "the-last")
+        fill_log(shop, f"more-{turn}", per_file)
+    log_entry(shop, "the-last")
     wanted = {f"first-{number}" for number in range(per_file)} | {"the-last"}
     seen: set[str] = set()
     for line in followed:
         seen |= set(re.findall(r"(\S+) ends", line.message))
         if "the-last" in seen:
             break
-    assert wanted <= seen, "who follows goes on over a rotation"
-    # Only now: a statement returns before the logging collector has written its entry.
+    assert wanted <= seen, "following the log survives a rotation"
+    # Read only at this point: a statement returns before the logging collector has written its entry.
     read = [line.message for line in shop.runtime.logs(["db1"], follow=False, since=None)]
-    told = {mark for mark in wanted if any(f"{mark} begins" in entry and f"\n\t{mark} ends" in entry for entry in read)}
-    assert told == wanted, "what was rotated is read, and no entry is torn or lost"
+    intact = {
+        mark for mark in wanted if any(f"{mark} begins" in entry and f"\n\t{mark} ends" in entry for entry in read)
+    }
+    assert intact == wanted, "what was rotated is read, and no entry is torn or lost"
 
     for turn in range(2):
-        fill(shop, f"over-{turn}", per_file)
-    here = files(shop)
+        fill_log(shop, f"over-{turn}", per_file)
+    here = log_files(shop)
     assert [path.name for path in here] == ["log", *(f"log.{number}" for number in range(1, FILES))]
     assert sum(path.stat().st_size for path in here) < FILES * BYTES * 3
     assert not any("first-0" in line.message for line in shop.runtime.logs(["db1"], follow=False, since=None))
 
 
-def test_what_rotates_it_ends_with_the_server_and_comes_back_with_it(shop: Cluster, folder: Path) -> None:
+def test_log_rotation_stops_and_restarts_with_server(shop: Cluster, folder: Path) -> None:
     where = shop.project.state / "local" / "db1"
     shop.runtime.stop("db1")
     assert not support.processes_in(where)
@@ -92,10 +94,10 @@ def test_what_rotates_it_ends_with_the_server_and_comes_back_with_it(shop: Clust
     shop.runtime.kill("db1")
     wait_until(lambda: not support.processes_in(where), deadline=20, waiting_for="nothing to be left")
     assert up(shop, Quiet()).health is Health.HEALTHY
-    fill(shop, "again", BYTES // 1000 + 10)
+    fill_log(shop, "again", BYTES // 1000 + 10)
 
 
-def test_a_log_by_a_link_is_refused_and_not_written(shop: Cluster) -> None:
+def test_symlinked_log_is_refused(shop: Cluster) -> None:
     where = shop.project.state / "local" / "db2"
     shop.runtime.stop("db2")
     elsewhere = shop.project.root / "elsewhere"

@@ -1,4 +1,4 @@
-"""A primary whose processes are stopped, as by a tool for snapshots."""
+"""A primary whose processes are frozen, for example by a snapshot tool."""
 
 import sys
 import time
@@ -16,7 +16,7 @@ from tests.guard.conftest import await_primary, await_watching
 from tests.guard.events import await_event
 
 
-def test_it_is_replaced_after_stopped_after_and_not_for_its_silence(runtime: str) -> None:
+def test_frozen_primary_fails_over_only_after_stopped_after(runtime: str) -> None:
     with support.folder() as folder:
         config = support.make_project(folder / "shop", runtime=runtime, guard=True).project.root / "haop.toml"
         config.write_text(config.read_text().replace('# stopped_after = "0.5s"', 'stopped_after = "5s"'))
@@ -30,8 +30,8 @@ def test_it_is_replaced_after_stopped_after_and_not_for_its_silence(runtime: str
 
 
 @pytest.mark.quick
-def test_a_child_that_has_ended_counts_as_stopped() -> None:
-    """A postmaster that is stopped does not collect a session that has just ended."""
+def test_zombie_child_counts_as_stopped() -> None:
+    """A frozen postmaster does not reap a backend that has just exited."""
     with psutil.Popen((sys.executable, "-c", "import os, time; os.fork() and time.sleep(600)")) as parent:
         try:
             wait_until(

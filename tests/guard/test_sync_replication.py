@@ -1,4 +1,4 @@
-"""Durability sync: whom the primary waits for, what is written down before it no longer does, and what follows."""
+"""Synchronous replication: how the guard manages synchronous_standby_names and records unconfirmed standbys."""
 
 import os
 import signal
@@ -29,7 +29,7 @@ from tests.guard.events import events
 from tests.support import Quiet
 
 
-def asked(cluster: Cluster) -> str:
+def sync_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
@@ -37,10 +37,8 @@ def streams(cluster: Cluster, name: str) -> bool:
     return cluster.engine.observe().streams(name)
 
 
-def test_a_standby_is_written_down_before_it_is_not_waited_for_and_until_it_has_everything(
-    runtime: str, haop: Haop
-) -> None:
-    """Time is told to it, so nothing here waits for a deadline."""
+def test_sync_standby_is_recorded_as_unconfirmed_until_caught_up(runtime: str, haop: Haop) -> None:
+    """The test passes in the time, so it waits for no real deadline."""
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "shop", runtime=runtime, durability="sync")) as shop,
@@ -48,47 +46,47 @@ def test_a_standby_is_written_down_before_it_is_not_waited_for_and_until_it_has_
         up(shop, Quiet())
         old, standby = support.primary_of(shop), support.standby_of(shop)
         assert not unconfirmed_standbys.names(shop.project)
-        confirming, making = SyncStandbys(support.streaming(shop)), shop.project.state / "guard" / "behind.new"
+        sync_standbys, temp_file = SyncStandbys(support.streaming(shop)), shop.project.state / "guard" / "behind.new"
 
-        def keep(now: float) -> tuple[str, ...]:
-            return confirming.reconcile(shop.engine.observe(), now)
+        def reconcile(now: float) -> tuple[str, ...]:
+            return sync_standbys.reconcile(shop.engine.observe(), now)
 
-        keep(100.0)
+        reconcile(100.0)
         shop.runtime.kill(standby)
-        assert keep(101.0) == keep(100.0 + DEGRADE_SECONDS) == ()
-        assert standby in asked(shop)
-        making.unlink(missing_ok=True)
-        making.mkdir()  # nothing can be written down
+        assert reconcile(101.0) == reconcile(100.0 + DEGRADE_SECONDS) == ()
+        assert standby in sync_standby_names(shop)
+        temp_file.unlink(missing_ok=True)
+        temp_file.mkdir()  # makes writing the record fail
         with pytest.raises(HaopError, match="cannot record which standbys may lack acknowledged writes"):
-            keep(102.0 + DEGRADE_SECONDS)
-        assert standby in asked(shop), "writes go on to wait"
-        making.rmdir()
-        [told] = keep(102.0 + DEGRADE_SECONDS)
-        assert f"{old} no longer waits for it; commits are on {old} only" in told
-        wait_until(lambda: asked(shop) == "", deadline=10, waiting_for="the names to be gone")
+            reconcile(102.0 + DEGRADE_SECONDS)
+        assert standby in sync_standby_names(shop), "commits still wait for the standby"
+        temp_file.rmdir()
+        [message] = reconcile(102.0 + DEGRADE_SECONDS)
+        assert f"{old} no longer waits for it; commits are on {old} only" in message
+        wait_until(lambda: sync_standby_names(shop) == "", deadline=10, waiting_for="the names to be gone")
         assert unconfirmed_standbys.names(shop.project) == {standby}
         shown = haop("-C", str(shop.project.root), "status", "--json")
         assert "sync-unsatisfied" in shown.out
 
         shop.runtime.start(shop.services()[standby])
         wait_until(lambda: streams(shop, standby), deadline=60, waiting_for="the standby to stream")
-        assert keep(200.0) == keep(199.0 + STEADY_SECONDS) == ()
-        [told] = keep(201.0 + STEADY_SECONDS)
-        assert told == f"{standby} is streaming; {old} waits for it"
+        assert reconcile(200.0) == reconcile(199.0 + STEADY_SECONDS) == ()
+        [message] = reconcile(201.0 + STEADY_SECONDS)
+        assert message == f"{standby} is streaming; {old} waits for it"
         assert unconfirmed_standbys.names(shop.project) == {standby}, "until it has confirmed, it may lack writes"
-        wait_until(lambda: keep(210.0), deadline=30, waiting_for="it to have everything")
+        wait_until(lambda: reconcile(210.0), deadline=30, waiting_for="the standby to catch up")
         assert not unconfirmed_standbys.names(shop.project)
 
-        promoted_only_when_the_loss_is_accepted(shop, old, standby, haop)
+        assert_failover_needs_accept_loss(shop, old, standby, haop)
 
 
-def promoted_only_when_the_loss_is_accepted(shop: Cluster, old: str, standby: str, haop: Haop) -> None:
-    """Written alone, then gone with its disk: nobody can tell what the standby lacks."""
-    confirming = SyncStandbys(support.streaming(shop))
+def assert_failover_needs_accept_loss(shop: Cluster, old: str, standby: str, haop: Haop) -> None:
+    """The primary commits without a standby and then loses its disk: the standby's missing WAL is unknown."""
+    sync_standbys = SyncStandbys(support.streaming(shop))
     shop.runtime.kill(standby)
-    confirming.reconcile(shop.engine.observe(), 0.0)
-    confirming.reconcile(shop.engine.observe(), 1.0 + DEGRADE_SECONDS)
-    wait_until(lambda: asked(shop) == "", deadline=10, waiting_for="the names to be gone")
+    sync_standbys.reconcile(shop.engine.observe(), 0.0)
+    sync_standbys.reconcile(shop.engine.observe(), 1.0 + DEGRADE_SECONDS)
+    wait_until(lambda: sync_standby_names(shop) == "", deadline=10, waiting_for="the names to be gone")
     support.sql(shop, old, "CREATE TABLE alone AS SELECT 1")
     shop.runtime.kill(old)
     support.set_aside(shop, old)
@@ -105,8 +103,8 @@ def promoted_only_when_the_loss_is_accepted(shop: Cluster, old: str, standby: st
     assert support.primary_of(shop) == standby
 
 
-@only_local  # what differs in containers is tested above
-def test_a_guard_lets_writes_go_on_without_the_last_standby_and_waits_for_it_again(runtime: str) -> None:
+@only_local  # the test above covers containers
+def test_guard_degrades_to_async_and_restores_sync(runtime: str) -> None:
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "shop", runtime=runtime, durability="sync", guard=True)) as shop,
@@ -114,27 +112,27 @@ def test_a_guard_lets_writes_go_on_without_the_last_standby_and_waits_for_it_aga
         up(shop, Quiet())
         standby = support.standby_of(shop)
         assert process.running_guard(shop.project)
-        with clients(shop) as at_work:
+        with clients(shop) as writers:
             shop.runtime.kill(standby)
-            support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # of another version: it refuses to start
+            support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # wrong major version: it cannot start
             gone = time.monotonic()
-            at_work.await_writes()
+            writers.await_writes()
             assert time.monotonic() - gone > DEGRADE_SECONDS / 2, "writes waited for the standby"
             assert unconfirmed_standbys.names(shop.project) == {standby}
             assert f"no confirmation from {standby} for" in events(shop, "guard sync")[-1]
             assert "sync-unsatisfied" in {finding.code for finding in status.observe(shop).findings}
             support.by_hand(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
             wait_until(
-                lambda: not unconfirmed_standbys.names(shop.project), deadline=120, waiting_for="it to confirm again"
+                lambda: not unconfirmed_standbys.names(shop.project), deadline=120, waiting_for="the standby to confirm"
             )
-            assert standby in asked(shop)
-            at_work.await_writes()
-        assert not at_work.lost()
+            assert standby in sync_standby_names(shop)
+            writers.await_writes()
+        assert not writers.lost()
 
 
-@only_local  # a sender is a process like any other
-def test_writes_do_not_wait_for_senders_that_are_stopped(runtime: str) -> None:
-    """Both ends say that they stream, until somebody's timeout: what is confirmed tells. Time is told to it."""
+@only_local  # the test signals WAL senders directly
+def test_frozen_wal_senders_do_not_block_commits(runtime: str) -> None:
+    """Both sides report streaming until a timeout, so only flush progress shows the stall. The test passes the time."""
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "shop", runtime=runtime, durability="sync", nodes=3)) as shop,
@@ -142,36 +140,40 @@ def test_writes_do_not_wait_for_senders_that_are_stopped(runtime: str) -> None:
         up(shop, Quiet())
         primary = support.primary_of(shop)
         names = {node.name for node in shop.project.spec.nodes} - {primary}
-        confirming = SyncStandbys(support.streaming(shop))
-        assert confirming.reconcile(shop.engine.observe(), 100.0) == ()
+        sync_standbys = SyncStandbys(support.streaming(shop))
+        assert sync_standbys.reconcile(shop.engine.observe(), 100.0) == ()
         pids = support.sql(shop, primary, "SELECT pid FROM pg_stat_replication")
         login, endpoint = shop.accounts.admin, shop.runtime.endpoint(primary)
-        with ProbeConnection(endpoint, login) as watching, writing(shop, primary) as written:
-            found = look(watching, None, 100.0)
+        with ProbeConnection(endpoint, login) as probe, writing(shop, primary) as written:
+            found = flush_progress(probe, None, 100.0)
             for (pid,) in pids:
                 os.kill(int(str(pid)), signal.SIGSTOP)
             try:
                 written.set()
                 begun = found.flushed
-                wait_until(lambda: look(watching, found, 100.5).flushed > begun, deadline=30, waiting_for="a write")
-                found = look(watching, found, 100.5)
-                assert look(watching, found, 101.0).unconfirmed_seconds == pytest.approx(dict.fromkeys(names, 0.5))
-                found = look(watching, found, 102.5)
-                confirming.reconcile(shop.engine.observe(), 102.5, unconfirmed_seconds=found.unconfirmed_seconds)
-                assert all(name in asked(shop) for name in names)
-                # Ten seconds after they confirmed last, whenever that was noticed.
+                wait_until(
+                    lambda: flush_progress(probe, found, 100.5).flushed > begun, deadline=30, waiting_for="a write"
+                )
+                found = flush_progress(probe, found, 100.5)
+                assert flush_progress(probe, found, 101.0).unconfirmed_seconds == pytest.approx(
+                    dict.fromkeys(names, 0.5)
+                )
+                found = flush_progress(probe, found, 102.5)
+                sync_standbys.reconcile(shop.engine.observe(), 102.5, unconfirmed_seconds=found.unconfirmed_seconds)
+                assert all(name in sync_standby_names(shop) for name in names)
+                # Ten seconds after the last confirmation, regardless of when the stall was noticed.
                 at = 100.5 + DEGRADE_SECONDS
-                found = look(watching, found, at)
-                assert confirming.reconcile(shop.engine.observe(), at, unconfirmed_seconds=found.unconfirmed_seconds)
-                wait_until(lambda: asked(shop) == "", deadline=10, waiting_for="the names to be gone")
+                found = flush_progress(probe, found, at)
+                assert sync_standbys.reconcile(shop.engine.observe(), at, unconfirmed_seconds=found.unconfirmed_seconds)
+                wait_until(lambda: sync_standby_names(shop) == "", deadline=10, waiting_for="the names to be gone")
                 assert unconfirmed_standbys.names(shop.project) == names
             finally:
                 for (pid,) in pids:
                     os.kill(int(str(pid)), signal.SIGCONT)
 
 
-def test_with_sync_strict_no_commit_has_only_one_copy(runtime: str, haop: Haop) -> None:
-    """Neither after the last standby has failed, nor after a failover to it. Time is told to the guard's part."""
+def test_sync_strict_never_degrades_to_async(runtime: str, haop: Haop) -> None:
+    """Neither after the last standby has failed nor after a failover to it. The test passes in the time."""
     with support.folder() as folder:
         root = support.make_project(folder / "shop", runtime=runtime, durability="sync").project.root
         config = root / "haop.toml"
@@ -183,17 +185,19 @@ def test_with_sync_strict_no_commit_has_only_one_copy(runtime: str, haop: Haop) 
             confirming = SyncStandbys(support.streaming(shop))
             for now in (0.0, 10 * DEGRADE_SECONDS):
                 assert confirming.reconcile(shop.engine.observe(), now) == ()
-            assert asked(shop) == f'ANY 1 ("{new}")'
+            assert sync_standby_names(shop) == f'ANY 1 ("{new}")'
             with connected(shop.runtime.endpoint(old), shop.accounts.admin) as link:
                 replication.restore_point(link, "haop's own commits do not wait")
             support.sql(shop, old, "ALTER SYSTEM RESET synchronous_standby_names")  # as in restored data
             support.sql(shop, old, "SELECT pg_reload_conf()")
-            wait_until(lambda: asked(shop) == 'ANY 1 ("db1", "db2")', deadline=10, waiting_for="the default")
+            wait_until(
+                lambda: sync_standby_names(shop) == 'ANY 1 ("db1", "db2")', deadline=10, waiting_for="the default"
+            )
             up(shop, Quiet())
 
             shop.runtime.kill(old)
             assert haop("-C", str(root), "failover", "--yes").code == 0
-            assert (support.primary_of(shop), asked(shop)) == (new, f'ANY 1 ("{old}")')
+            assert (support.primary_of(shop), sync_standby_names(shop)) == (new, f'ANY 1 ("{old}")')
             with writing(shop, new) as write:
                 write.set()
                 waits = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -202,7 +206,7 @@ def test_with_sync_strict_no_commit_has_only_one_copy(runtime: str, haop: Haop) 
             assert support.sql(shop, new, "SELECT count(*) FROM waits") == [(1,)]
 
 
-def look(server: ProbeConnection, before: FlushProgress | None, at: float) -> FlushProgress:
+def flush_progress(server: ProbeConnection, before: FlushProgress | None, at: float) -> FlushProgress:
     pulse = wait_until(lambda: server.ask(1.0), deadline=30, waiting_for="an answer")
     assert pulse.flushed
     return advance(before, at, pulse.flushed, pulse.receivers)
@@ -210,7 +214,7 @@ def look(server: ProbeConnection, before: FlushProgress | None, at: float) -> Fl
 
 @contextmanager
 def writing(cluster: Cluster, node: str) -> Iterator[threading.Event]:
-    """A client that writes once, when it is told to, and waits for its confirmation."""
+    """A client that writes once when the event is set, and waits for the commit."""
     begin = threading.Event()
 
     def write() -> None:

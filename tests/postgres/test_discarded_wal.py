@@ -1,4 +1,4 @@
-"""WAL that was kept beside a node's data, collected by two at once: a command and the guard, which acts meanwhile."""
+"""A command and the guard may collect the discarded WAL of a node at the same time."""
 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -10,21 +10,21 @@ from tests import support
 _SEGMENTS = 4
 
 
-def test_two_that_collect_the_same_wal_at_once_bring_all_of_it_and_no_error(folder: Path) -> None:
+def test_concurrent_collection_of_discarded_wal_is_complete(folder: Path) -> None:
     cluster = support.make_project(folder / "shop")
-    beside = cluster.project.state / "local" / "db1" / "data.discarded"
+    discarded = cluster.project.state / "local" / "db1" / "data.discarded"
     for round_ in range(10):
         name = f"1-0_3041650-0_304A070-20261127T2046{round_:02d}Z"
-        (beside / name).mkdir(parents=True)
+        (discarded / name).mkdir(parents=True)
         for number in range(_SEGMENTS):
-            (beside / name / f"00000001000000000000000{number}").write_bytes(bytes([number]) * 2**20)
+            (discarded / name / f"00000001000000000000000{number}").write_bytes(bytes([number]) * 2**20)
         owner = support.local(cluster).run_as
         run(("chown", "-R", f"{owner.uid}:{owner.gid}", str(cluster.project.state / "local")))
         with ThreadPoolExecutor(max_workers=3) as pool:
-            told = list(pool.map(lambda _: discarded_wal.collect(support.streaming(cluster)), range(3)))
-        assert not any("stays beside" in each for each in told), told
-        assert sum(name in each for each in told) == 1, "one of them says so"
+            summaries = list(pool.map(lambda _: discarded_wal.collect(support.streaming(cluster)), range(3)))
+        assert not any("stays beside" in each for each in summaries), summaries
+        assert sum(name in each for each in summaries) == 1, "one of them says so"
         kept = cluster.project.state / "salvage" / f"db1-{name}"
         segments = sorted(kept.glob("0*"))
         assert [file.read_bytes() for file in segments] == [bytes([number]) * 2**20 for number in range(_SEGMENTS)]
-        assert not (beside / name).exists()
+        assert not (discarded / name).exists()

@@ -1,4 +1,4 @@
-"""A guard that kills itself, as kill -9 would, at a moment of its next failover, or as it brings a node back."""
+"""A guard that sends itself SIGKILL at a given step of its next failover or rejoin."""
 
 import os
 import signal
@@ -20,8 +20,8 @@ def die() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-class Mortal(StreamingKeeper):
-    """Dies once that has happened."""
+class CrashingKeeper(StreamingKeeper):
+    """Dies at the failover step that is named on the command line."""
 
     def fail_over(self, note: Note, **how: Any) -> Promotion:
         moment = sys.argv[2]
@@ -36,8 +36,8 @@ class Mortal(StreamingKeeper):
         return super().fail_over(noted, **how)
 
 
-def dies_starting(cluster: Cluster) -> None:
-    """A node is started by this guard only after it was let in again."""
+def die_on_node_start(cluster: Cluster) -> None:
+    """Die before or after starting a node, which this guard does only after it has readmitted the node."""
     start = cluster.runtime.start
 
     def started(service: Service) -> None:
@@ -50,8 +50,8 @@ def dies_starting(cluster: Cluster) -> None:
 
 if __name__ == "__main__":
     cluster = Cluster.of(load(Path(sys.argv[1])))
-    type(cluster.engine).keeper = property(Mortal)  # type: ignore[assignment,method-assign]
+    type(cluster.engine).keeper = property(CrashingKeeper)  # type: ignore[assignment,method-assign]
     if sys.argv[2] in {"readmitted", "started"}:
-        dies_starting(cluster)
+        die_on_node_start(cluster)
     with process.hold_lock(cluster.project) as lock:
         Guard(cluster, lock).run(threading.Event())
