@@ -21,7 +21,7 @@ FAILURES = (NotAcknowledged, HTTPException, OSError)
 class Client:
     """JSON over HTTP on 127.0.0.1, with a connection for each request."""
 
-    name: str  # of its folder
+    name: str  # the name of the application's folder
     container_port: int
     front_page: str
 
@@ -87,7 +87,7 @@ class MediaWiki(Client):
         return texts
 
     def _api(self, **fields):
-        """Its errors have the status 200."""
+        """MediaWiki returns errors with HTTP status 200."""
         answer = self.request("POST", "/mediawiki/api.php", urlencode({"format": "json", "formatversion": 2, **fields}))
         if "error" in answer:
             raise NotAcknowledged(answer["error"]["code"])

@@ -56,7 +56,7 @@ def test_an_adopted_application_keeps_its_writes_through_a_kill_a_hang_and_a_swi
         assert application_process(stack) == process
         assert acknowledged - client.read() == set()
 
-        # A new process has no cache: what it reads is in the database.
+        # A new process has no cache, so its reads come from the database.
         compose(stack, "down")
         up(stack, client)
         client.write("After down and up")
@@ -66,7 +66,7 @@ def test_an_adopted_application_keeps_its_writes_through_a_kill_a_hang_and_a_swi
 
 @contextmanager
 def installed(name, folder):
-    """Builds the application's image and yields a copy of its stack; afterwards stack and cluster are gone."""
+    """Build the application's image and yield a copy of its stack; remove stack and cluster afterwards."""
     docker("build", "--force-rm", "--tag", f"haop-test-{name}", str(HERE / name))
     stack = shutil.copytree(HERE / name / "stack", folder / f"{name}-{os.getpid()}")
     try:
@@ -101,7 +101,7 @@ def remove(stack):
 
 
 def clusters(stack):
-    """Also that of an adoption that failed on the way."""
+    """The clusters in the stack's folder, including one whose adoption failed."""
     return [loaded(config.parent) for config in stack.glob("*/haop.toml")]
 
 
@@ -112,7 +112,7 @@ def up(stack, client):
 
 
 def adopt(stack):
-    """Tests that run beside each other would choose the same ports."""
+    """Pass free ports: parallel tests would choose the same default ports."""
     document = json.loads(haop(stack, "adopt", "db", "--yes", "--json", "--first-port", str(support.free_ports(5))))
     return loaded(stack / document["folder"])
 
@@ -122,7 +122,7 @@ def application_process(stack):
 
 
 def users_files(stack):
-    """All but the override file, which the adoption writes."""
+    """The user's files, except the override file, which the adoption writes."""
     return {path.name: path.read_bytes() for path in stack.iterdir() if path.is_file() and "override" not in path.name}
 
 
@@ -133,7 +133,7 @@ def haop(where, *arguments):
 
 
 def compose(stack, *arguments):
-    """As its user runs it: in the folder, without options."""
+    """Run `docker compose` as the user does: in the stack's folder, without options."""
     done = subprocess.run(("docker", "compose", *arguments), cwd=stack, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout.strip()

@@ -1,4 +1,4 @@
-"""Users who go on writing through an application, and what it answered them."""
+"""Threads that write through an application and record which writes were acknowledged."""
 
 import itertools
 import threading
@@ -15,7 +15,7 @@ WRITERS = 2
 
 @dataclass
 class Writes:
-    """Of one writer."""
+    """The results of one writer."""
 
     acknowledged: list = field(default_factory=list)
     failures: list = field(default_factory=list)
@@ -23,9 +23,9 @@ class Writes:
 
 @contextmanager
 def writing(client, occasion, acknowledged):
-    """The application acknowledges writes before the block and after it, and is sent writes all through it.
+    """Write during the block; require acknowledged writes before and after it.
 
-    The texts that it acknowledged are added to `acknowledged`. No request is left without an answer.
+    Acknowledged texts are added to `acknowledged`. No request may time out.
     """
     writers, stop = [Writes() for _ in range(WRITERS)], threading.Event()
     with ThreadPoolExecutor(WRITERS) as pool:
@@ -61,7 +61,7 @@ def _write(client, prefix, writes, stop):
 
 
 def _await_more(writers, what):
-    """Several for each writer: the first may have been sent earlier."""
+    """Wait for three more writes of each writer: the first may have been sent earlier."""
     before = [len(writes.acknowledged) for writes in writers]
     wait_until(
         lambda: all(len(writes.acknowledged) >= count + 3 for writes, count in zip(writers, before, strict=True)),

@@ -1,4 +1,4 @@
-"""A store like Amazon S3: moto, behind a door that checks signatures, which moto does not; and that can fail."""
+"""An S3 mock: moto, behind a wrapper that checks signatures (moto does not) and injects faults."""
 
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -18,9 +18,9 @@ _SKEW = timedelta(minutes=15)  # Amazon's limit
 
 
 class Store:
-    """The server. While `fault` is set, it answers so; while `clock_ahead`, its clock is wrong.
+    """The S3 server.
 
-    While `keeps`, the key may not delete.
+    `fault` is an HTTP status to return, `clock_ahead` is the server's clock skew, and `keeps` denies DELETE requests.
     """
 
     def __init__(self, host: str) -> None:
@@ -46,7 +46,7 @@ class Store:
         return answer
 
     def _refusal(self, environ: dict[str, Any]) -> str | None:
-        """As Amazon refuses a request whose signature is not that of its content and of the known key."""
+        """The S3 error for an unknown key, a skewed clock or a wrong signature; None for a valid request."""
         signed = environ.get("HTTP_AUTHORIZATION", "").partition(" ")[2]
         fields = dict(part.strip().split("=", 1) for part in signed.split(",") if part)
         if not fields:
@@ -70,7 +70,7 @@ class Store:
 
     @property
     def bucket(self) -> Any:
-        """The bucket, for the test itself."""
+        """The bucket as a boto3 resource."""
         session = boto3.Session(KEY_ID, KEY, region_name="us-east-1")
         return session.resource("s3", endpoint_url=self.url).Bucket(BUCKET)
 
@@ -81,7 +81,6 @@ class Store:
 
     @contextmanager
     def running(self) -> Iterator["Store"]:
-        """While this is open it answers."""
         thread = threading.Thread(target=self._server.serve_forever, daemon=True)
         thread.start()
         try:
@@ -91,7 +90,7 @@ class Store:
             yield self
         finally:
             self.fault, self.clock_ahead, self.keeps = None, timedelta(), False
-            self.bucket.object_versions.delete()  # moto keeps it for the whole process
+            self.bucket.object_versions.delete()  # moto keeps objects for the lifetime of the process
             self.bucket.delete()
             self._server.shutdown()
             thread.join()

@@ -1,4 +1,4 @@
-"""Clusters with an archive, and what a restored copy of them has."""
+"""Helpers for clusters with a WAL archive: write rows, take backups, read a restored copy."""
 
 import re
 import shutil
@@ -32,7 +32,7 @@ def archived(
     durability: str = "async",
     guard: bool = False,
 ) -> Iterator[Cluster]:
-    """A running cluster with a repository; `more` are keys of its table. By default it takes no backup by itself."""
+    """A running cluster with a backup repository. `more` has keys for `[backup]`; the default has no schedule."""
     with support.folder() as folder:
         made = support.make_project(
             folder / "shop", runtime=runtime, postgres=postgres, nodes=nodes, durability=durability, guard=guard
@@ -43,7 +43,7 @@ def archived(
 
 
 def with_repository(cluster: Cluster, repository: Path, more: str = "times = []") -> Cluster:
-    """The same project, with backups in that folder."""
+    """Add `[backup]` with this repository to the project."""
     repository.mkdir(exist_ok=True)
     config = cluster.project.root / "haop.toml"
     config.write_text(f'{config.read_text()}\n[backup]\nrepository = "{repository}"\n{more}\n')
@@ -52,7 +52,7 @@ def with_repository(cluster: Cluster, repository: Path, more: str = "times = []"
 
 @contextmanager
 def ended_afterwards(root: Path) -> Iterator[Cluster]:
-    """The cluster of a project that a test has made by other means."""
+    """Load the cluster of a project that the test created, and remove the cluster afterwards."""
     cluster = Cluster.of(load(root))
     try:
         yield cluster
@@ -64,7 +64,7 @@ def ended_afterwards(root: Path) -> Iterator[Cluster]:
 
 
 def second_project(cluster: Cluster, repository: Path | None = None):
-    """As on another machine: the same `haop.toml` and `.env`, but for name and ports; perhaps another repository."""
+    """A copy of the project, as on another machine: new name and ports, and optionally another repository."""
     spec, root = cluster.project.spec, cluster.project.root.with_name("second")
     root.mkdir()
     shutil.copy2(cluster.project.root / ".env", root)
@@ -76,18 +76,19 @@ def second_project(cluster: Cluster, repository: Path | None = None):
         repository.mkdir()
         text = text.replace(spec.sidecars["backup"].repository, str(repository))
     env = root / ".env"
-    env.write_text(re.sub(r"(?m)^CLUSTER_ID=.", "CLUSTER_ID=b0", env.read_text()))  # of the containers on this machine
+    # The ID labels the containers on this machine.
+    env.write_text(re.sub(r"(?m)^CLUSTER_ID=.", "CLUSTER_ID=b0", env.read_text()))
     (root / "haop.toml").write_text(text)
     return ended_afterwards(root)
 
 
 def repository(cluster: Cluster) -> Path:
-    """Its folder on this machine."""
+    """The folder of the backup repository."""
     return Path(BackupService.of(cluster, running=False).archive.repository)
 
 
 def write(cluster: Cluster, first: int, last: int) -> None:
-    """Committed rows, each in a transaction of its own, on the primary."""
+    """Insert rows on the primary, one transaction for each row."""
     statement = "CREATE TABLE IF NOT EXISTS ledger (id int PRIMARY KEY)"
     support.sql(cluster, support.primary_of(cluster), statement, database="shop")
     rows = f"DO $$ BEGIN FOR each IN {first}..{last} LOOP INSERT INTO ledger VALUES (each); COMMIT; END LOOP; END $$"
@@ -95,14 +96,14 @@ def write(cluster: Cluster, first: int, last: int) -> None:
 
 
 def position(cluster: Cluster) -> str:
-    """Where the primary's WAL ends; another record follows."""
+    """Return the primary's WAL insert LSN, and write another record after it."""
     (row,) = support.sql(cluster, support.primary_of(cluster), "SELECT pg_current_wal_insert_lsn()::text")
     support.sql(cluster, support.primary_of(cluster), "SELECT pg_logical_emit_message(false, 'test', '')")
     return str(row[0])
 
 
 def await_archived(cluster: Cluster) -> None:
-    """Until the archive has all that the primary has written so far."""
+    """Wait until the archive has all WAL that the primary has flushed."""
     primary = support.primary_of(cluster)
     with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as link:
         last = replication.flushed(link)
@@ -112,7 +113,7 @@ def await_archived(cluster: Cluster) -> None:
 
 
 def take(cluster: Cluster, *, full: bool = False) -> str:
-    """A backup; its id."""
+    """Take a backup and return its ID."""
     return backup.take(cluster, Quiet(), full=full).id
 
 
@@ -122,19 +123,19 @@ def restored(cluster: Cluster, target: Target) -> set[int]:
 
 
 def rows_of(recovery: Recovery) -> set[int]:
-    """The rows of a copy; its indexes have to be sound."""
+    """The rows of a recovered copy; its indexes must be intact."""
     found = recovery.audit("shop", "SELECT id FROM public.ledger", lambda _: None)
     assert found.whole
     return {*map(int, found.lines)}
 
 
 def rows(cluster: Cluster) -> set[int]:
-    """Those of the live cluster."""
+    """The rows on the live primary."""
     return {row for (row,) in support.sql(cluster, support.primary_of(cluster), "TABLE public.ledger", database="shop")}
 
 
 def switch(cluster: Cluster) -> str:
-    """Complete the primary's segment; its name."""
+    """Call pg_switch_wal() on the primary and return the name of the completed segment."""
     name = "SELECT pg_walfile_name(pg_switch_wal() - 1)"
     return support.sql(cluster, support.primary_of(cluster), name)[0][0]
 
@@ -147,7 +148,7 @@ def moment() -> datetime:
 
 
 def compressed(cluster: Cluster, segment: str) -> Path:
-    """The file of a complete segment, once the service has compressed it."""
+    """Wait until the backup service has compressed the segment, and return its path."""
     wal = repository(cluster) / "wal"
     wait_until(
         lambda: not (wal / segment).exists() and any(wal.glob(f"{segment}.[zg]*")),
@@ -158,13 +159,13 @@ def compressed(cluster: Cluster, segment: str) -> Path:
 
 
 def content(path: Path) -> bytes:
-    """Of a file of the repository, by the program that any user has for it."""
+    """The content of a repository file, decompressed with the standard tools."""
     program = {".zst": ("zstd", "-dc"), ".gz": ("gzip", "-dc")}.get(path.suffix, ("cat",))
     return subprocess.run((*program, path), capture_output=True, check=True).stdout
 
 
 def flip(path: Path, at: int) -> None:
-    """Another byte, as a disk that forgets."""
+    """Invert one byte, to simulate disk corruption."""
     with path.open("r+b") as file:
         file.seek(at)
         byte = file.read(1)

@@ -1,4 +1,4 @@
-"""The archive follows the primary, whatever happens to either; and it takes backups by itself."""
+"""The WAL archive follows the primary through failures of either, and takes scheduled backups."""
 
 import re
 import shutil
@@ -43,14 +43,14 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 @pytest.fixture
 def shop(shared: Cluster) -> Iterator[Cluster]:
-    """A pair with an archive; whole again after each test."""
+    """Two nodes with an archive; `up` repairs them after each test."""
     yield shared
     up(shared, Quiet())
     await_archived(shared)
 
 
 def log(cluster: Cluster) -> str:
-    """What the archive has said."""
+    """The log of the backup service."""
     return "\n".join(line.message for line in cluster.runtime.logs(["backup"]))
 
 
@@ -124,9 +124,9 @@ def test_what_the_primary_no_longer_has_is_a_gap_and_said(shop: Cluster) -> None
 
 
 def test_what_a_primary_has_lost_of_its_wal_is_kept(shop: Cluster) -> None:
-    """As after a power cut, when a disk had promised more than it had written."""
+    """Simulates a power cut on a disk that acknowledged fsync without writing."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
-    shop.runtime.kill(standby)  # else it would have what is lost, and the primary would not start
+    shop.runtime.kill(standby)  # otherwise the standby has the lost WAL, and the primary refuses to start
     shop.runtime.kill(primary)
     support.by_hand(shop, primary, 'cp -a "$PGDATA" "$PGDATA.old"')
     shop.runtime.start(shop.services()[primary])

@@ -1,4 +1,4 @@
-"""Whatever is damaged in a repository, a restore avoids it or says what is missing; `verify` finds it."""
+"""A restore avoids a corrupt backup or WAL segment, or reports what is missing; `verify` finds the corruption."""
 
 import os
 import re
@@ -60,7 +60,7 @@ def run(haop, cluster, *arguments):
 
 @contextmanager
 def repaired(path):
-    """Afterwards the file is as before."""
+    """Restore the file's content and owner afterwards."""
     before, owner = path.read_bytes(), path.stat()
     try:
         yield path
@@ -84,7 +84,7 @@ def its_second_half(archive):
 
 
 def a_table_in_a_sound_archive(archive):
-    """Only the manifest shows it."""
+    """Corrupt a table file inside a valid tar archive: only the manifest reveals it."""
     plain = archive.parents[3] / "plain.tar"
     plain.write_bytes(content(archive))
     with tarfile.open(plain) as members:
@@ -136,7 +136,7 @@ def test_the_weekly_test_and_the_drill_pass_with_a_sound_backup_and_fail_with_a_
     with pytest.raises(HaopError):
         service.run("try")
     assert f"backup {taken} is damaged" in service.read().health.untried
-    home.with_suffix(".unusable").unlink()  # else the drill takes another one
+    home.with_suffix(".unusable").unlink()  # otherwise the drill picks another backup
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.word is Result.MISSED, report
     assert re.search(rf"backup {taken} cannot be restored: \w+", report.verdict.reasons[0]), report.verdict
@@ -190,7 +190,7 @@ def test_damage_in_the_segment_that_is_being_written_is_told(shared, haop, zeroe
     add_row(shared)
     assert BackupService.of(shared).read().health.complete
     (path,) = repository(shared).glob(f"wal/????????{lsn.segment(0, 2**24)[8:]}.partial")
-    shared.runtime.stop("backup")  # it would receive the segment again
+    shared.runtime.stop("backup")  # a running archive would receive the segment again
     for node in ("db2", "db1"):
         shared.runtime.stop(node)
     with repaired(path):

@@ -1,4 +1,4 @@
-"""The disk of the backups is full, or that of a node has no room for a restore."""
+"""The repository's disk is full, or a node's disk has no space for a restore."""
 
 import subprocess
 
@@ -90,7 +90,7 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
             )
             assert haop(*where, "down", "--volumes", "--yes").code == 0
             assert {path: path.read_bytes() for path in small} == small
-            (home / "segment_size").write_bytes(b"")  # as a full disk has left it in format 2
+            (home / "segment_size").write_bytes(b"")  # a full disk left the file empty in format 2
             if state == "read-only":
                 subprocess.run(("mount", "-o", "remount,ro", home), check=True)
             done = haop(*where, "up", "--from-backup", "--yes")
@@ -109,6 +109,6 @@ def test_a_restore_that_has_no_room_is_refused_before_it_changes_anything(runtim
             done = haop("-C", str(cluster.project.root), "restore", "--latest", "--yes")
             assert (done.code, "free some space" in done.err) == (1, True), done.err
             clear(cluster, "db1")
-            up(cluster, Quiet())  # the primary ends if it needs a new segment meanwhile
+            up(cluster, Quiet())  # the primary exits if it needed a new segment meanwhile
             write(cluster, 11, 12)
             assert rows(cluster) == {*range(1, 13)}

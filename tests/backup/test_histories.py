@@ -1,7 +1,7 @@
-"""Random histories of a cluster with backups, against a ledger of what it held at each moment.
+"""Random event sequences on a cluster with backups, checked against its recorded state at each moment.
 
-The rule: a restore ends with every archived commit up to its target and none after it; or it says what is missing
-before it replaces anything, and offers the best that can be had.
+A restore must have every archived commit up to its target and none after it. Otherwise it must report what is missing
+before it replaces anything, and offer the latest state that it can reach.
 """
 
 import os
@@ -35,7 +35,7 @@ STATE = """
     SELECT 'row ' || id FROM public.ledger
     UNION ALL SELECT 'table ' || tablename FROM pg_tables WHERE schemaname = 'public'
     UNION ALL SELECT 'database ' || datname FROM pg_database WHERE datconnlimit <> -2"""
-# A seed and the number of its events. Between them the first two have a restore, a failover and a damaged file.
+# Seed and number of events. Together, the two default seeds cover a restore, a failover and a corrupt file.
 SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), (1619, 4)]
 
 
@@ -43,7 +43,7 @@ SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), (1619, 4)]
 class Moment:
     time: datetime
     state: frozenset
-    before: tuple  # the states that have led to it
+    before: tuple  # the earlier states of this history
 
 
 class History:
@@ -74,7 +74,7 @@ class History:
         return self.haop("-C", str(self.cluster.project.root), *arguments)
 
     def excuse(self, wanted, message):
-        """A refusal needs a cause: it names the damage, or the moment was pruned."""
+        """A refusal must name the corrupt file, unless the target time was pruned."""
         is_pruned = self.moments.index(wanted) < self.promised
         assert is_pruned or (self.damaged and self.damaged in message), message
 
@@ -164,7 +164,7 @@ class History:
         up(self.cluster, Quiet(), lambda _: True)
 
     def full_disk(self):
-        self.write()  # a commit after the last moment shows that the archive has all before it
+        self.write()  # a later commit proves that the archive covers the last moment
         await_archived(self.cluster)
         fillers = fill_folder(repository(self.cluster))
         switch(self.cluster)

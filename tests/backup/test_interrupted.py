@@ -29,7 +29,7 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 
 def copies(cluster: Cluster) -> str:
-    """What a restore has left: processes and data."""
+    """The processes and data directories that a restore has left behind."""
     home = 'cd "$(dirname "$PGDATA")"; ls -d *.restored || true'
     left = "".join(support.by_hand(cluster, node.name, home) for node in cluster.project.spec.nodes)
     if cluster.project.spec.in_containers:
@@ -39,7 +39,7 @@ def copies(cluster: Cluster) -> str:
 
 
 def programs(cluster: Cluster, name: str) -> list[psutil.Process]:
-    """Processes of that program that work in the repository."""
+    """Processes of this program that work in the repository."""
     place = str(repository(cluster))
     found = [each for each in psutil.process_iter(["cmdline"]) if each.info["cmdline"]]
     return [each for each in found if each.info["cmdline"][0] == name and place in " ".join(each.info["cmdline"])]
@@ -49,7 +49,7 @@ def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
     with archived("local") as cluster, ThreadPoolExecutor() as beside:
         info = repository(cluster) / "backups" / f"{take(cluster)}.info"
         *before, _, ended = info.read_text().split()
-        info.write_text(" ".join([*before, "300000", ended]) + "\n")  # a small one is not restored in slices
+        info.write_text(" ".join([*before, "300000", ended]) + "\n")  # a small backup is not throttled
         running = beside.submit(BackupService.of(cluster).run, "try")
         wait_until(
             lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "tar")),

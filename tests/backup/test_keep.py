@@ -63,7 +63,7 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
 @pytest.mark.quick
 @pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "360s"])])
 def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
-    """The script's `remove` with the service's environment, and an rclone that prints its arguments."""
+    """Runs the script's `remove` with the service's environment and an rclone stub that prints its arguments."""
     made = support.make_project(folder / "shop")
     env = made.project.root / ".env"
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")

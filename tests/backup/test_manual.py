@@ -1,4 +1,4 @@
-"""The recipes of docs/backups.md, as they are printed and in their order."""
+"""The commands of docs/backups.md work as printed, in their order."""
 
 import os
 import pty
@@ -24,7 +24,7 @@ ELSEWHERE = {
 
 
 def recipes(page):
-    """The lines of its sh blocks that call haop, without comments."""
+    """The lines of the page's sh blocks that call haop, without comments."""
     blocks = re.findall(r"^```sh\n(.*?)^```", (DOCS / page).read_text(), re.DOTALL | re.MULTILINE)
     lines = (line.partition("#")[0].strip() for block in blocks for line in block.splitlines())
     return [line for line in lines if re.search(r"\bhaop ", line)]
@@ -39,13 +39,13 @@ class Operator:
         self.values = {}
 
     def follow(self, beginning, *, answer="", code=0):
-        """Run the next recipe, which has to begin with these words."""
+        """Run the page's next command, which must begin with these words."""
         line = self.left.pop(0)
         assert line.startswith(f"haop {beginning}"), "docs/backups.md has a recipe that this test does not expect"
         return self.type(*(self.values.get(word, word) for word in shlex.split(line)[1:]), answer=answer, code=code)
 
     def type(self, *words, answer="", code=0):
-        """Run haop; what it printed. A question without an answer gets an empty line."""
+        """Run haop and return its output. A prompt gets `answer`, by default an empty line."""
         keyboard, terminal = pty.openpty()
         try:
             os.write(keyboard, f"{answer}\n".encode())
@@ -67,7 +67,7 @@ class Operator:
         return done.stdout
 
     def sql(self, statement):
-        """As the application's role."""
+        """Run SQL as the application's role."""
         self.type("psql", "-c", statement)
 
     def order(self, number):

@@ -1,4 +1,4 @@
-"""The second copy of the backups, in a store like Amazon S3."""
+"""The offsite copy of the backups, on S3."""
 
 import itertools
 import json
@@ -50,7 +50,7 @@ def docker_bridge():
 
 @pytest.fixture(scope="module")
 def store(runtime: str) -> Iterator[Store]:
-    """Where the copying service reaches it: for a container, the address of Docker's own bridge."""
+    """An S3 mock that the offsite service can reach: for containers, on Docker's bridge address."""
     host = "127.0.0.1"
     if runtime == "local" and not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
@@ -62,7 +62,7 @@ def store(runtime: str) -> Iterator[Store]:
 
 @pytest.fixture
 def shop(runtime: str, store: Store) -> Iterator[Cluster]:
-    """A pair with backups; its copy is configured, and begins with `copied`."""
+    """Two nodes with backups. `[offsite]` is configured, but its service is not started."""
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take(cluster)
@@ -84,7 +84,7 @@ def begin_copying(haop, cluster):
 
 
 def copied(cluster: Cluster, *, fails: bool = False) -> Health:
-    """Copy now, not within a minute; what the backups' service then knows of it."""
+    """Force an offsite copy, which otherwise runs once a minute; return the backup service's health."""
     found = repository(cluster)
     for path in found.glob("offsite.*"):
         if path.suffix not in {".begun", ".aside", ".removed", ".line", ".restored"}:
@@ -115,7 +115,7 @@ def place_of(cluster: Cluster) -> str:
 def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     begin_copying(haop, shop)
-    take(shop)  # has only what has changed: its parent is needed, too
+    take(shop)  # an incremental backup, so the restore also needs its parent
     write(shop, 11, 20)
     await_archived(shop)
     assert copied(shop).copied
@@ -199,12 +199,12 @@ def test_a_rehearsal_does_not_take_the_store_from_production(shop, store, haop):
     assert rows(again) == {*range(1, 21)}
     copied(again)
     lose_the_machine(haop, again)
-    done = haop(*where, "up", "--from-backup")  # the choice was made
+    done = haop(*where, "up", "--from-backup")  # the earlier choice of the line is remembered
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
 
 
 def test_a_cluster_that_finds_another_writer_in_its_line_begins_a_new_one(shop, store, haop):
-    """As the clone of a virtual machine, which remembers an earlier token."""
+    """Simulates a cloned virtual machine, which still has an earlier writer token."""
     begin_copying(haop, shop)
     copied(shop)
     memory = repository(shop) / "offsite.line"

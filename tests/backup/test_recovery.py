@@ -1,4 +1,4 @@
-"""Recovery to a time, a restore point, a position and the latest state: before, between and after two failovers."""
+"""PITR to a time, a restore point, an LSN and the latest state: before, between and after two failovers."""
 
 from datetime import UTC, datetime
 
@@ -19,7 +19,7 @@ from tests.support import Quiet
 
 
 def marked(cluster: Cluster, name: str) -> tuple[Target, ...]:
-    """The present, in the three ways in which an operator can name it."""
+    """The current state as three recovery targets: restore point, LSN and time."""
     backup.restore_point(cluster, name)
     lsn = Lsn.parse(position(cluster))
     now = datetime.now(UTC)
@@ -28,7 +28,7 @@ def marked(cluster: Cluster, name: str) -> tuple[Target, ...]:
 
 
 def fail_over(cluster: Cluster) -> None:
-    """The primary dies, a standby takes over, and the old one follows it."""
+    """Kill the primary, promote a standby, and rejoin the old primary."""
     cluster.runtime.kill(support.primary_of(cluster))
     cluster.engine.failover(None).run(Quiet(), lambda *_, **__: None)
     up(cluster, Quiet())
@@ -53,14 +53,14 @@ def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: 
         for target, turn in wanted:
             assert restored(cluster, target) == {row for row in written if row < 20 * turn + 10}, (target, turn)
         assert restored(cluster, Target()) == written
-        now = datetime.now(UTC)  # nothing is committed after it
+        now = datetime.now(UTC)  # no commit follows this time
         store = BackupService.of(cluster)
         wait_until(lambda: store.read().ranges[-1].end >= now, deadline=30, waiting_for="the archive to be that far")
         assert restored(cluster, Target(time=now)) == written
 
 
 def test_a_target_just_before_a_failover_is_reached_although_postgresql_reads_ahead(runtime):
-    """If the timeline ends with a segment, the next page is one of the new timeline."""
+    """PostgreSQL reads ahead: if the timeline ends at a segment boundary, the next page is on the new timeline."""
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take(cluster)

@@ -1,4 +1,4 @@
-"""The commands that bring back the whole cluster, or a cluster that has lost all its nodes."""
+"""`haop restore` of a whole cluster, and `haop up --from-backup` after the loss of all nodes."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -70,7 +70,7 @@ def test_the_whole_cluster_goes_back_and_its_archive_goes_on(shared: Cluster, ha
 
 
 class Impatient(Quiet):
-    """Ctrl-C once the cluster starts with the restored data."""
+    """Raises KeyboardInterrupt when the cluster has started on the restored data."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
         if title.startswith("set up"):
@@ -89,7 +89,7 @@ def test_who_interrupts_a_restore_is_told_which_data_are_there(shared: Cluster) 
 
 
 def test_who_went_back_too_far_can_go_forward_again(shared: Cluster, haop: Haop) -> None:
-    """Also with a table, and across a change of the primary; and the archive goes on after each restore."""
+    """Also for a single table, and across a switchover. Archiving continues after each restore."""
     where = ("-C", str(shared.project.root))
 
     def now() -> str:
@@ -165,7 +165,7 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(runtime: str, hao
 
 
 @pytest.mark.quick
-@only_local  # what the command says needs no servers
+@only_local  # the message needs no servers
 def test_without_a_repository_it_says_how_to_get_one(runtime: str, haop: Haop) -> None:
     assert haop("init", "plain", "--runtime", runtime).code == 0
     done = haop("-C", "plain", "backup")

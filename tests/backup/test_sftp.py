@@ -1,4 +1,4 @@
-"""The second copy on another machine, by SFTP: OpenSSH's server, on this one."""
+"""The offsite copy over SFTP, against a local OpenSSH server."""
 
 import getpass
 import shutil
@@ -25,7 +25,7 @@ def new_key(path):
 
 @pytest.fixture
 def server(runtime, folder):
-    """Its address; it has the keys `host` and `user` of the folder."""
+    """Start sshd and yield its address. The key pairs `host` and `user` are in the folder."""
     if not (sshd := shutil.which("sshd")) or not shutil.which("rclone"):
         (pytest.fail if "hosts" in REQUIRED else pytest.skip)("needs sshd and rclone")
     host, port = docker_bridge() if runtime == "compose" else "127.0.0.1", support.free_ports(1)

@@ -1,4 +1,4 @@
-"""The slots of the archive hold back little WAL on each node, whoever is the primary."""
+"""The archive's replication slots retain little WAL on each node, whichever node is the primary."""
 
 import os
 import random
@@ -25,17 +25,17 @@ _HELD = """
 
 
 def held(cluster: Cluster, node: str) -> int:
-    """Bytes of WAL that the slot of that node holds back; 0 without one."""
+    """Bytes of WAL that the archive's slot retains on this node; 0 without a slot."""
     return max((int(str(row[0] or 0)) for row in support.sql(cluster, node, _HELD)), default=0)
 
 
 def end_of_wal(cluster: Cluster, primary: str) -> int:
-    """Its position in bytes."""
+    """The primary's current LSN, in bytes."""
     return int(str(support.sql(cluster, primary, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")[0][0]))
 
 
 def fail_over(cluster: Cluster, primary: str) -> None:
-    """The guard replaces it, and the archive follows."""
+    """Kill the primary; wait until the guard has replaced it and the archive follows the new primary."""
     cluster.runtime.kill(primary)
     new = await_primary(cluster, but=primary)
     await_archived(cluster)

@@ -1,4 +1,4 @@
-"""What the repository costs: it is compressed, and a kept backup keeps only its own WAL."""
+"""Size of the repository: files are compressed, and a kept backup retains only its own WAL."""
 
 import json
 import subprocess
@@ -49,10 +49,11 @@ def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
         write(shared, row, row)
         between = moment()
         later.append(switch(shared))
-    for node in (support.primary_of(shared), support.standby_of(shared)):  # a standby's backup begins at its last one
+    # A standby's backup starts at its last restartpoint.
+    for node in (support.primary_of(shared), support.standby_of(shared)):
         support.sql(shared, node, "CHECKPOINT")
     take(shared, full=True)
-    (repository(shared) / "segment_size").write_text("1677")  # cut short; pruning must not believe it
+    (repository(shared) / "segment_size").write_text("1677")  # truncated; pruning must not trust it
     backup.prune(service, lambda _: None)
     assert [name for name in later[1:] if any(repository(shared).glob(f"wal/{name}*"))] == []
 

@@ -1,4 +1,4 @@
-"""`haop restore --table` and `--schema`: tables come back as they were, and all that stays out is said."""
+"""`haop restore --table` and `--schema` restore tables unchanged, and list every object that they omit."""
 
 import re
 from collections.abc import Iterator
@@ -119,7 +119,7 @@ def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
 
 
 def advice(out: str) -> str:
-    """The printed statements: move back, then drop the new schemas."""
+    """The SQL that haop printed: move the tables back, then drop the new schemas."""
     (move,), (drop,) = re.findall("ALTER TABLE .*;", out), re.findall("DROP SCHEMA .*;", out)
     return f"{move} {drop}"
 
@@ -139,12 +139,12 @@ def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Hao
         if name == "orders":
             ask(shared, f"ALTER TABLE {found}.orders SET SCHEMA app")
     assert ask(shared, 'SELECT "what is it", twice FROM app.orders WHERE id = 500') == [("tab\tand €500", 1000)]
-    ask(shared, "INSERT INTO app.orders (customer) VALUES (1)")  # its sequence goes on, its key is one
+    ask(shared, "INSERT INTO app.orders (customer) VALUES (1)")  # the sequence continues, and the primary key is intact
     assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
 
 
 def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluster, haop: Haop) -> None:
-    """Nothing of today changes; and nobody who may create a table can make haop run anything."""
+    """Live tables stay unchanged, and a table definition cannot make haop run psql meta-commands."""
     where = ("-C", str(shared.project.root))
     ask(
         shared,
@@ -181,7 +181,7 @@ def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluste
 
 
 def test_the_applications_code_never_runs_as_the_superuser(shared: Cluster, haop: Haop) -> None:
-    """Not even while a statement is planned."""
+    """Not even during planning, when PostgreSQL evaluates immutable functions."""
     login = shared.accounts.application
     with support.connect(shared, support.primary_of(shared), login) as link:
         link.execute(

@@ -1,4 +1,4 @@
-"""A restore ends with the last commit before its target, whatever came next and whatever `haop.toml` says today."""
+"""A restore ends with the last commit before its target, regardless of later WAL and the current `haop.toml`."""
 
 import os
 import re
@@ -65,7 +65,7 @@ def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop
     before = moment()
     ask(shared, "DROP DATABASE other")
     done = restore(haop, shared, "--to-time", before.isoformat())
-    assert done.code == 0, done  # the disk is accepted
+    assert done.code == 0, done  # exit code 0 because of accept_same_disk
     assert ask(shared, "SELECT 1", "other") == [(1,)]
     assert datetime.fromisoformat(re.search(r"last commit at (.*?)\)", done.out)[1]) == committed
     assert "the prepared transaction 'open: 2099-01-01 00:00:00.0' in database 'shop' is still open" in done.err
@@ -78,7 +78,7 @@ def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop
 
 
 def test_a_copy_with_a_database_that_does_not_open_replaces_nothing(shared, haop):
-    """As when other transactions commit while DROP DATABASE runs."""
+    """Simulates a target inside DROP DATABASE, while other transactions commit."""
     ask(shared, "CREATE DATABASE half")
     ask(shared, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
     during = position(shared)
@@ -102,7 +102,8 @@ def test_every_moment_of_restores_back_and_forth_can_be_restored(shared, haop):
 
     go_on(200)
     go_on(210)
-    for row, earlier in ((220, 0), (230, 1), (240, 2)):  # back; forward, into what was undone; into the second history
+    # back; forward into the abandoned timeline; into the second timeline.
+    for row, earlier in ((220, 0), (230, 1), (240, 2)):
         time, expected = moments[earlier]
         assert restore(haop, shared, "--to-time", time.isoformat()).code == 0
         assert rows(shared) == expected

@@ -1,4 +1,4 @@
-"""Two clusters never write into one history of a repository; `haop copy` makes one that writes nowhere."""
+"""Two clusters never write to the same history of a repository; a cluster from `haop copy` does not archive."""
 
 import os
 import re
@@ -46,7 +46,7 @@ def test_a_rehearsal_does_not_take_the_repository_from_production(shop, haop):
         done = run(haop, rehearsal, "up", "--from-backup", "--yes")
         assert (done.code, "a running cluster writes to" in done.err, "haop copy" in done.err) == (2, True, True), done
 
-        # While production is stopped, a rehearsal cannot be told from a disaster.
+        # While production is stopped, a rehearsal is indistinguishable from a disaster recovery.
         assert run(haop, shop, "down").code == 0
         assert run(haop, rehearsal, "up", "--from-backup", "--yes").code == 0
         write(rehearsal, -1, -1)
@@ -57,7 +57,7 @@ def test_a_rehearsal_does_not_take_the_repository_from_production(shop, haop):
         assert (finding.severity, "archives nothing" in finding.message) == ("error", True)
 
         assert run(haop, rehearsal, "down").code == 0
-        shop.engine.switchover(None).run(support.Quiet(), lambda *_: None)  # the rehearsal's timeline had this number
+        shop.engine.switchover(None).run(support.Quiet(), lambda *_: None)  # reuses the rehearsal's timeline ID
         write(shop, 11, 20)
         await_archived(shop)
         (finding,) = second_writers(shop)

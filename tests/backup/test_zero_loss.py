@@ -1,4 +1,4 @@
-"""With zero_loss the archive has every acknowledged write: whatever else is lost, they are not."""
+"""With zero_loss the archive has every acknowledged write, even if all nodes are lost."""
 
 import random
 import re
@@ -39,7 +39,7 @@ def waits_for(cluster: Cluster) -> str:
 
 
 def test_what_only_the_archive_has_is_there_after_a_failover(shared: Cluster) -> None:
-    """The standby receives nothing any more, and the disk of the primary is lost."""
+    """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
     assert waits_for(shared) == f'ANY 1 ("{ARCHIVE}")'
     old, standby = support.primary_of(shared), support.standby_of(shared)
@@ -72,7 +72,7 @@ def test_a_standby_that_has_as_much_as_the_archive_is_promoted(shared: Cluster, 
     support.streaming(shared).await_replay(_flushed(shared, old))
     shared.runtime.kill(old)
     support.set_aside(shared, old)
-    # Killed before the promotion, and repeated.
+    # Simulate a failover that was killed before the promotion, then repeat it.
     unconfirmed_standbys.promoting(shared.project, standby, archived=True)
     done = failover.execute(shared, None, lambda *_: None)
     assert done.complete
@@ -102,7 +102,7 @@ def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:
 
 
 def test_without_its_disk_and_the_archive_nobody_is_promoted(shared: Cluster) -> None:
-    """The archive did not have everything when it went."""
+    """The primary acknowledged commits after the archive had stopped."""
     up(shared, Quiet())
     old, standby = support.primary_of(shared), support.standby_of(shared)
     shared.runtime.kill("backup")
@@ -127,7 +127,7 @@ def test_without_its_disk_and_the_archive_nobody_is_promoted(shared: Cluster) ->
 
 
 def test_an_archive_that_is_not_there_proves_nothing(shared: Cluster) -> None:
-    """Its disk is gone with that of the primary."""
+    """The archive's disk is lost together with the primary's."""
     up(shared, Quiet())
     old, standby = support.primary_of(shared), support.standby_of(shared)
     write(shared, 2000, 2000)
@@ -165,13 +165,13 @@ def test_all_nodes_are_lost_and_no_acknowledged_write(runtime: str, haop: Haop) 
         assert not at_work.lost()
 
 
-@only_local  # what the primary waits for is the same
+@only_local  # synchronous_standby_names is the same on every runtime
 def test_commits_wait_for_a_standby_and_the_archive_or_for_who_is_left(runtime: str) -> None:
-    """Time is told to it, so nothing here waits for a deadline."""
+    """The test passes the time to `reconcile`, so it waits for no real timeout."""
     with archived(runtime, more=ZERO_LOSS, nodes=3, durability="sync") as cluster:
         up(cluster, Quiet())
         primary, standbys = support.primary_of(cluster), {node.name for node in cluster.engine.observe().standbys}
-        (first,) = standbys & {*re.findall(r"db\d", waits_for(cluster))}  # the one that streamed first
+        (first,) = standbys & {*re.findall(r"db\d", waits_for(cluster))}  # the standby that streamed first
         (second,) = standbys - {first}
         waiting = SyncStandbys(support.streaming(cluster))
 
@@ -186,7 +186,7 @@ def test_commits_wait_for_a_standby_and_the_archive_or_for_who_is_left(runtime: 
         keep(100.0)
         assert not keep(100.0 + STEADY_SECONDS)
         cluster.runtime.kill(first)
-        assert keep(101.0 + STEADY_SECONDS) == (f"{second} is streaming; {primary} waits for it",)  # at once
+        assert keep(101.0 + STEADY_SECONDS) == (f"{second} is streaming; {primary} waits for it",)  # without delay
         become(f'ANY 2 ("{second}", "{ARCHIVE}")')
         write(cluster, 1, 1)
         cluster.runtime.start(cluster.services()[first])

@@ -1,4 +1,4 @@
-"""Everything here needs a Docker engine and Compose."""
+"""All tests in this folder need Docker and Compose."""
 
 import pytest
 

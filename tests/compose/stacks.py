@@ -1,4 +1,4 @@
-"""Compose stacks of tests: made, looked at with `docker` itself, and gone afterwards."""
+"""Helpers that create Compose stacks, inspect them with the `docker` CLI, and remove them."""
 
 import json
 import re
@@ -23,7 +23,7 @@ SECONDS = 90.0
 
 
 def docker(*arguments: str, stdin: str | None = None) -> str:
-    """What `docker` prints on both streams; it must do well."""
+    """Run `docker`, require success, and return stdout and stderr."""
     done = ask(*arguments, stdin=stdin)
     assert done.returncode == 0, f"docker {' '.join(arguments)}: {done.stdout}{done.stderr}"
     return done.stdout + done.stderr
@@ -36,7 +36,7 @@ def ask(*arguments: str, stdin: str | None = None) -> "subprocess.CompletedProce
 
 
 def compose(cluster: Cluster, *arguments: str) -> str:
-    """Docker Compose as the head of compose.yaml says: from the folder of haop.toml, with no haop around."""
+    """Run Docker Compose without haop, from the project's folder, as the header of compose.yaml describes."""
     argv = ("docker", "compose", "--env-file", ".env", "-f", "stack/compose.yaml", *arguments)
     done = subprocess.run(argv, cwd=cluster.project.root, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -44,7 +44,7 @@ def compose(cluster: Cluster, *arguments: str) -> str:
 
 
 def apart(where: Path, *arguments: str, seconds: float = 60, **more: Any) -> support.Finished:
-    """A haop command in a process of its own, which is killed when it takes longer than that."""
+    """Run haop in a subprocess, which is killed after `seconds`."""
     argv = (sys.executable, "-m", "haop", *arguments)
     done = subprocess.run(argv, cwd=where, capture_output=True, text=True, timeout=seconds, check=False, **more)
     return support.Finished(done.returncode, done.stdout, done.stderr)
@@ -68,7 +68,7 @@ def inspect(cluster: Cluster, service: str) -> dict[str, Any]:
 
 
 def started(cluster: Cluster) -> dict[str, str]:
-    """When each container was started."""
+    """The start time of each container."""
     return {name: inspect(cluster, name)["State"]["StartedAt"] for name in services(cluster)}
 
 
@@ -81,7 +81,7 @@ def restart_policy(cluster: Cluster, service: str) -> str:
 
 
 def execute(cluster: Cluster, service: str, script: str, *, user: str | None = None) -> str:
-    """What a shell in the container says."""
+    """Run a shell script in the container and return its output."""
     return docker("exec", *(("--user", user) if user else ()), container(cluster, service), "sh", "-c", script)
 
 
@@ -91,7 +91,7 @@ my @eaten; while (1) { push @eaten, "x" x 1048576 }
 
 
 def run_out_of_memory(cluster: Cluster, node: str) -> None:
-    """A process in the node's container takes all; the kernel is told to end the server for it."""
+    """Exhaust the container's memory, so that the kernel's OOM killer kills the server."""
     execute(cluster, node, "echo 1000 >/proc/1/oom_score_adj", user="postgres")
     before = inspect(cluster, node)["State"]["StartedAt"]
     ask("exec", container(cluster, node), "perl", "-e", _EAT)
@@ -111,25 +111,25 @@ def left(name: str) -> list[str]:
 
 
 def more_toml(cluster: Cluster, text: str) -> Cluster:
-    """The cluster with more tables in its haop.toml."""
+    """Append tables to haop.toml and reload the cluster."""
     with (cluster.project.root / "haop.toml").open("a") as file:
         file.write(text)
     return loaded(cluster.project.root)
 
 
 def rendered(cluster: Cluster) -> None:
-    """Its files are as its haop.toml says, as `haop render` leaves them."""
+    """Write the stack's files from haop.toml, as `haop render` does."""
     render.refresh(cluster)
 
 
 def loaded(root: Path) -> Cluster:
-    """The cluster as its haop.toml says now."""
+    """Load the cluster from its current haop.toml."""
     return Cluster.of(load(root))
 
 
 @contextmanager
 def ended(cluster: Cluster) -> Iterator[Cluster]:
-    """Nothing of the cluster is left afterwards; the tail of its logs is printed on failure."""
+    """Remove the cluster afterwards; on failure, print the tail of its logs."""
     try:
         yield cluster
     except BaseException:
@@ -156,7 +156,7 @@ def up(cluster: Cluster) -> Assessment:
 
 
 def streaming(cluster: Cluster, primary: str, *standbys: str) -> None:
-    """Wait until exactly that node is primary and those stream from it."""
+    """Wait until this node is the only primary and exactly these standbys stream from it."""
 
     def well() -> bool:
         found = cluster.engine.observe()
@@ -176,7 +176,7 @@ def log(cluster: Cluster, service: str) -> str:
 
 @cache
 def stand_in(name: str) -> str:
-    """The image of a folder of tests/images, built now."""
+    """Build the image in tests/images/NAME and return its tag."""
     docker(
         "build", "--quiet", "--force-rm", "--tag", f"haop-test-{name}", str(Path(__file__).parents[1] / "images" / name)
     )
@@ -184,7 +184,7 @@ def stand_in(name: str) -> str:
 
 
 def with_image(cluster: Cluster, image: str) -> Cluster:
-    """The cluster with another image for its nodes."""
+    """Set another image for the nodes and reload the cluster."""
     config = cluster.project.root / "haop.toml"
     config.write_text(re.sub(r'(?m)^(# )?image = "postgres:.*', f'image = "{image}"', config.read_text()))
     return loaded(cluster.project.root)

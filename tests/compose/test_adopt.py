@@ -1,4 +1,4 @@
-"""An existing database becomes a cluster: nothing copied, nothing deleted, applications go on."""
+"""`haop adopt` turns an existing database into a cluster: no data is copied or deleted, applications keep working."""
 
 import json
 import os
@@ -27,7 +27,7 @@ DIGEST = "SELECT count(*), md5(string_agg(note, '' ORDER BY id)) FROM orders"
 
 @contextmanager
 def old(name: str, major: int, *arguments: str, command: tuple[str, ...] = ()) -> Iterator[str]:
-    """A container that the official image's documentation would lead to, with data in it."""
+    """A running PostgreSQL container, started as the official image's documentation describes."""
     require_image(major)
     try:
         policy = ("--restart", "unless-stopped", "--env", "POSTGRES_INITDB_ARGS=--no-sync")
@@ -40,20 +40,20 @@ def old(name: str, major: int, *arguments: str, command: tuple[str, ...] = ()) -
 
 
 def require_image(major: int) -> None:
-    """One that is neither the oldest nor the newest is built for these tests alone."""
+    """Images of versions between the oldest and the newest are built only for these tests."""
     if ask("image", "inspect", f"postgres:{major}").returncode:
         (pytest.fail if "compose" in REQUIRED else pytest.skip)(f"no image postgres:{major}")
 
 
 def await_server(name: str) -> None:
-    """Over TCP, where the server of the image's own initialisation does not answer."""
+    """Wait over TCP: the temporary server of the image's initialisation has no TCP port."""
     argv = ("exec", name, "pg_isready", "--quiet", "--host", "127.0.0.1", "--dbname", "template1")
     wait_until(lambda: ask(*argv).returncode == 0, deadline=60, pause=0.1, waiting_for=f"{name} to answer")
 
 
 @contextmanager
 def cluster_of(haop: Haop, project: Path) -> Iterator[None]:
-    """Gone afterwards, whatever became of it."""
+    """Remove the project's cluster afterwards, whatever its state."""
     try:
         yield
     finally:
@@ -68,7 +68,7 @@ def psql(container: str, *statements: str, user: str = "shop") -> str:
 
 
 def as_application(port: int, user: str, password: str = PASSWORD) -> tuple[Any, ...]:
-    """What a client with the connection string of before reads."""
+    """Read the table's digest with the application's original connection string."""
     where = conninfo.make_conninfo("", host="127.0.0.1", port=port, user=user, password=password, dbname="shop")
     with psycopg.connect(where, connect_timeout=5) as connection:
         row = connection.execute(DIGEST).fetchone()
@@ -83,14 +83,14 @@ def state(container: str) -> dict[str, Any]:
 
 
 def replicated(project: Path, expected: tuple[Any, ...]) -> None:
-    """Primary and standby have the rows."""
+    """Assert that primary and standby have the rows."""
     cluster = loaded(project)
     assert [support.sql(cluster, node, DIGEST, database="shop")[0] for node in ("db1", "db2")] == [expected] * 2
     assert support.primary_of(cluster) == "db1"
 
 
 def kept(haop: Haop, project: Path, container: str, volume: str) -> None:
-    """After `down --volumes` the old container and the data are still there."""
+    """Assert that `down --volumes` keeps the old container and its data."""
     done = haop("-C", str(project), "down", "--volumes", "--yes")
     assert done.code == 0, done.err
     assert f"kept the adopted volume {volume}: haop did not create it" in done.out
@@ -175,10 +175,10 @@ def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
             told = haop("adopt", container)
             assert (told.code, "is already adopted" in told.out) == (0, True)
             kept(haop, project, container, volume)
-        # Somebody starts the old stack again: no second server, no new database over the data.
+        # Starting the old stack again neither starts a second server nor runs initdb over the data.
         docker("start", container)
         wait_until(lambda: not state(container)["State"]["Running"], deadline=60, waiting_for=f"{container} to give up")
-        # The way back, as the plan told it.
+        # Undo the adoption with the commands that the plan printed.
         for command in document["undo"]:
             subprocess.run(["sh", "-euc", command], check=True, capture_output=True)
             if "docker start" in command:
@@ -191,7 +191,7 @@ def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
 
 
 def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """PostgreSQL 15; killed among the files of the data directory, where nothing can start until the same command."""
+    """PostgreSQL 15, killed while the data directory's files move. No server starts until `adopt` runs again."""
     name, port = f"adopt15-{os.getpid()}", support.free_ports(3)
     project = folder / "ha"
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")
@@ -209,7 +209,7 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
         assert done.code == 1
         assert "run it again to resume: haop adopt" in done.err
-        # Nothing starts on half a data directory: not the old container, not the cluster.
+        # Neither the old container nor the cluster starts on half a data directory.
         docker("start", name)
         wait_until(lambda: not state(name)["State"]["Running"], deadline=60, waiting_for=f"{name} to give up")
         done = haop("-C", "ha", "up")
@@ -224,7 +224,7 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
 
 
 def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> None:
-    """A bind mount, no POSTGRES_USER: the application goes on as the superuser, and so does haop psql."""
+    """Without POSTGRES_USER the application stays the superuser, and `haop psql` connects as that role."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)
     project, data = folder / "ha", folder / "data"
     data.mkdir()
@@ -238,7 +238,7 @@ def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> Non
         assert haop("-C", "ha", "psql", "-c", "SELECT FROM orders").code == 0
         replicated(project, rows)
         assert as_application(port, "postgres") == rows
-        # What would be kept is a standby's: its only primary is not deleted beside it.
+        # If the adopted volume holds a standby, `down --volumes` refuses to delete the only primary.
         (data / "18" / "haop" / "standby.signal").touch()
         done = haop("-C", "ha", "down", "--volumes", "--yes")
         assert (done.code, "db1" in done.err) == (2, True)

@@ -1,4 +1,4 @@
-"""`haop adopt db` in the folder of a stack: the application's files stay, and so does all that it did with them."""
+"""`haop adopt db` in a stack's folder: the application's files and its Compose commands keep working."""
 
 import json
 import os
@@ -60,7 +60,7 @@ class Stack:
         return done.stdout.strip()
 
     def sql(self, statement):
-        """As the application."""
+        """Run SQL as the application."""
         return self.compose("exec", "-T", "app", "psql", "-XAtq", "-c", statement)
 
     def adopt(self, haop, *options):
@@ -81,7 +81,7 @@ class Stack:
 
 
 def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_back(haop, folder):
-    """The application is `postgres`, in the database `postgres`; nothing is published."""
+    """The application connects as `postgres` to the database `postgres`; no port is published."""
     login = "PGUSER: postgres, PGPASSWORD: secret"
     with Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login).running() as stack:
         before, app = stack.file.read_text(), stack.compose("ps", "--quiet", "app")
@@ -95,7 +95,7 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         assert docker("port", f"{stack.name}-db-1") == ""
         for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
             assert (done := haop(*command)).code == 0, done
-        config = stack.project / "haop.toml"  # what a drill is judged by must not depend on how busy this machine is
+        config = stack.project / "haop.toml"  # the drill's verdict must not depend on the machine's load
         config.write_text(re.sub(r'_recovery = "\ds"', '_recovery = "60s"', config.read_text()))
         drill = haop("drill", "failover", "--yes", "--json")
         assert (drill.code, json.loads(drill.out)["settings"]["route"]) == (0, "endpoint"), drill
@@ -107,7 +107,7 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         assert "COPY public.orders" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "postgres")
         stack.compose("pull", "db")
 
-        # A new version of their file, and all that removes things, while the cluster is down, too.
+        # The user edits compose.yaml and runs `docker compose down --volumes` while the cluster is down.
         stack.file.write_text(
             before.replace("work_mem=8MB", "work_mem=9MB").replace("restart: always", "shm_size: 128m")
         )
@@ -122,7 +122,7 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         stack.compose("--project-name", f"{stack.name}-tests", "down", "--volumes")
         assert (other.returncode, f"of the Compose project {stack.name}," in other.stderr) == (78, True), other
 
-        # Without the override no second server starts, and no empty database.
+        # Without the override file, Compose starts neither a second server nor an empty database.
         assert stack.attempt("--file", "compose.yaml", "up", "--detach", "--wait", "db").returncode
         stack.compose("up", "--detach", "--wait")
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
@@ -139,7 +139,7 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
 
 
 def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypatch):
-    """It is also interrupted where the old container is gone, and the endpoint is not there yet."""
+    """The adoption is also interrupted after the old container is removed and before the endpoint starts."""
     port = support.free_ports(1)
     (folder / "Dockerfile").write_text("FROM postgres:18\nRUN touch /built-by-the-user\n")
     theirs = folder / "compose.override.yaml"
@@ -168,7 +168,7 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
 
         assert theirs.read_bytes().startswith(before)
         assert (stack.project / ".haop/compose.override.yaml.before-haop").read_bytes() == before
-        theirs.write_bytes(before)  # as a new version of that file would
+        theirs.write_bytes(before)  # simulates an update of the user's override file
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
         config = stack.project / "haop.toml"
         config.write_text(

@@ -1,4 +1,4 @@
-"""Alpine images have BusyBox's programs, another user ID and no apt: they work on Compose, but not with Patroni."""
+"""Alpine images have BusyBox, another user ID and no apt: they work on Compose, but not with Patroni."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Bad input and bad luck on Compose: one clear message, and nothing changed that was not asked for."""
+"""Bad input and failures on Compose give one clear message and cause no unrequested change."""
 
 import json
 import os
@@ -29,7 +29,7 @@ def refused(haop: Haop, folder: Path) -> Refusals:
 
 @pytest.fixture
 def shop(folder: Path) -> Iterator[Cluster]:
-    """A stack that was never started, its files as haop.toml says; whatever a test makes of it is gone afterwards."""
+    """A rendered stack that was never started; it is removed afterwards."""
     made = support.make_project(folder / "shop", runtime="compose")
     stacks.rendered(made)
     with stacks.ended(made):
@@ -44,11 +44,11 @@ def nothing_was_made(cluster: Cluster) -> bool:
     return stacks.left(cluster.project.spec.name) == []
 
 
-# --- The engine, and Compose
+# --- Docker and Compose
 
 
 def refused_apart(where: Path, *arguments: str, says: tuple[str, ...], **more: Any) -> None:
-    """As `Refusals`, in a process of its own: the engine's library leaves a socket behind when nobody answers."""
+    """Like `Refusals`, but in a subprocess: docker-py leaks a socket when the connection fails."""
     before = snapshot(where)
     done = stacks.apart(where, *arguments, **more)
     assert done.code == 2, done
@@ -95,7 +95,7 @@ def test_an_engine_that_may_not_be_asked(folder: Path, other_user: dict[str, Any
 
 @contextmanager
 def engine_of_the_past(where: Path) -> Iterator[str]:
-    """Answers as Docker 19.03 does. A fake, because old engines cannot be had."""
+    """A fake Docker 19.03, because real old versions are not available."""
 
     class Old(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -107,7 +107,7 @@ def engine_of_the_past(where: Path) -> Iterator[str]:
             self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
-            """A socket's client has no address to print."""
+            """A Unix socket's client has no address to log."""
 
     with ThreadingUnixStreamServer(str(where), Old) as server:
         server.daemon_threads = True
@@ -174,7 +174,7 @@ def test_an_image_that_is_not_there(haop: Haop, shop: Cluster, where: str) -> No
 def test_a_port_that_a_process_listens_on(refused: Refusals, shop: Cluster) -> None:
     port = shop.project.spec.nodes[1].port
     with socket.socket() as taken:
-        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # connections may have ended there just now
+        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # the port may be in TIME_WAIT
         taken.bind(("127.0.0.1", port))
         taken.listen()
         refused("-C", "shop", "up", says=(f"port {port} of db2 is in use by process {os.getpid()} (",))
@@ -183,7 +183,7 @@ def test_a_port_that_a_process_listens_on(refused: Refusals, shop: Cluster) -> N
 
 @contextmanager
 def stranger(*arguments: str) -> Iterator[str]:
-    """A container of somebody else's; its name."""
+    """Run a container that does not belong to the cluster, and yield its name."""
     name = f"haop-test-stranger-{os.getpid()}"
     stacks.docker("run", "--detach", "--rm", "--name", name, *arguments, "redis:7")
     try:
@@ -304,7 +304,7 @@ def test_a_folder_of_init_scripts_that_is_not_there(haop: Haop, shop: Cluster) -
 
 
 def test_a_password_that_the_volumes_do_not_know(haop: Haop, folder: Path) -> None:
-    """A new .env over old volumes, and nothing that tells which password worked last: another checkout."""
+    """As in another checkout: a new .env, old volumes, and no record of the last working password."""
     with stacks.up_and_running(folder / "shop") as cluster:
         assert haop("-C", "shop", "down").code == 0
         env, own = cluster.project.root / ".env", cluster.secrets
@@ -319,7 +319,7 @@ def test_a_password_that_the_volumes_do_not_know(haop: Haop, folder: Path) -> No
         assert done.code == 0, done.err
 
 
-# --- Bad luck: named by status, mended by up
+# --- Failures that status reports and up repairs
 
 
 @pytest.fixture
@@ -363,7 +363,7 @@ def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: P
         return stacks.loaded(made.project.root)
 
     with stacks.up_and_running(folder / "shop", small) as cluster:
-        # The engine would start it again at once, and nobody would see how it ended.
+        # Otherwise Docker restarts the container at once, and the OOM kill is not visible.
         stacks.docker("update", "--restart", "no", stacks.container(cluster, "db2"))
         stacks.run_out_of_memory(cluster, "db2")
         assert stacks.inspect(cluster, "db2")["State"]["OOMKilled"]
@@ -374,7 +374,7 @@ def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: P
         haop("-C", "shop", "up")
         assert cluster.runtime.state("db2").state is State.RUNNING
         stacks.streaming(cluster, "db1", "db2")
-        # What the engine remembers of a container goes with the container.
+        # Docker forgets the OOM kill when the container is removed.
         assert haop("-C", "shop", "down").code == 0
         assert haop("-C", "shop", "up").code == 0
 

@@ -20,7 +20,7 @@ from tests.hosts.support import image
 
 UNPACKED = Path("/var/tmp/haop-current-engine")  # noqa: S108 - as in .ci/current-engine
 PATH = f"{UNPACKED}/usr/bin:{UNPACKED}/usr/sbin:{os.environ['PATH']}"
-REGISTRY = "127.0.0.1:5000"  # of the test host
+REGISTRY = "127.0.0.1:5000"  # on the test host
 DOCKERD = (
     "env",
     f"PATH={PATH}",
@@ -47,7 +47,7 @@ def require_engine():
 
 @contextmanager
 def current_host(folder, images=()):
-    """Runs a command on a host whose registry has IMAGE, and whose engine has only `images`; returns what it prints."""
+    """Yield a function that runs a command on a host whose registry has IMAGE and whose Docker has only `images`."""
     (folder / "docker").mkdir()
     (folder / "docker" / "cli-plugins").symlink_to(UNPACKED / "usr/libexec/docker/cli-plugins")
     environment = {"PATH": PATH, "DOCKER_CONFIG": str(folder / "docker"), "HOME": str(folder)}
@@ -60,7 +60,7 @@ def current_host(folder, images=()):
 
         settings = {"version": "0.1", "storage": {"filesystem": {"rootdirectory": str(host.folder / "registry")}}}
         (folder / "registry.yml").write_text(json.dumps({**settings, "http": {"addr": REGISTRY}}))
-        run("sh", "-c", 'docker-registry serve "$0.yml" >"$0.log" 2>&1 &', folder / "registry")  # ends with the host
+        run("sh", "-c", 'docker-registry serve "$0.yml" >"$0.log" 2>&1 &', folder / "registry")  # exits with the host
         wait_until(lambda: REGISTRY in run("ss", "-ltn"), deadline=30, waiting_for="the registry")
         run("docker", "tag", IMAGE, pushed := f"{REGISTRY}/library/{IMAGE}")
         run("docker", "push", pushed)
@@ -77,7 +77,7 @@ def on_host(folder):
 
 @pytest.fixture(scope="module")
 def builder():
-    """A folder, and a host that can build haop's images: it reaches no mirror, so their base has every package."""
+    """A folder, and a host that can build haop's images. It reaches no mirror, so the base image has every package."""
     require_engine()
     with support.folder() as folder:
         (folder / "base").mkdir()

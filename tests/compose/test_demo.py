@@ -1,4 +1,4 @@
-"""The demo application as the `web` of a stack that names none: built, served, and up while its primary is not."""
+"""The demo application, the default `web` of a stack: it is built, and serves pages during a failover."""
 
 import time
 from collections.abc import Iterator
@@ -52,7 +52,7 @@ def test_it_is_built_from_what_haop_has(shop: Cluster, browser: Browser) -> None
 
 @pytest.mark.parametrize("fault", ["kill", "cut"])
 def test_no_page_fails_while_the_primary_is_replaced(shop: Cluster, browser: Browser, fault: str) -> None:
-    """Killed; and with its network cut, so that nothing answers and nothing is refused."""
+    """The primary is killed, or partitioned so that connections neither succeed nor are refused."""
     old, new = support.primary_of(shop), support.standby_of(shop)
     assert browser.post("/api/beat/").json == {"node": old}
     seen = []
@@ -67,7 +67,7 @@ def test_no_page_fails_while_the_primary_is_replaced(shop: Cluster, browser: Bro
     assert {page.status for page in seen} == {200}
     support.containers(shop).reconnect(old)
     wait_until(lambda: browser.get("/api/health/").json["status"] == "healthy", deadline=120, waiting_for="a standby")
-    support.await_health(shop)  # the application is content with a standby that answers: it need not stream yet
+    support.await_health(shop)  # the application's health check does not require the standby to stream
 
 
 def test_a_drill_asks_for_its_pages_without_being_told(shop: Cluster, browser: Browser) -> None:

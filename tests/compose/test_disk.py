@@ -1,4 +1,4 @@
-"""A volume that is full while a node is cloned: named, cleaned up, and the primary goes on."""
+"""A volume fills up during a clone: haop reports it and cleans up, and the primary keeps running."""
 
 import subprocess
 from pathlib import Path
@@ -16,7 +16,7 @@ def test_a_clone_that_finds_no_room_is_removed_and_the_next_up_completes(folder:
     cluster = support.make_project(folder / "shop", runtime="compose", postgres=15)
     name = cluster.project.spec.name
     small = f"{name}_db2"
-    # A volume of 20 MB: a whole cluster needs more.
+    # A volume of 20 MB, too small for a data directory.
     options = ("type=tmpfs", "device=tmpfs", "o=size=20m")
     labels = (
         f"com.docker.compose.project={name}",

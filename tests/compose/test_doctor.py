@@ -1,4 +1,4 @@
-"""What the doctor says of containers that are not as stack/compose.yaml should make them. None of them runs."""
+"""`haop doctor` on stopped containers that differ from the rendered stack/compose.yaml."""
 
 import re
 from pathlib import Path
@@ -46,6 +46,6 @@ def test_containers_that_were_made_otherwise_are_found_out(folder: Path) -> None
         again = examine(load(cluster.project.root))
         assert "container-outdated" in {finding.code for finding in again.findings}
         assert "stack-edited" not in {finding.code for finding in again.findings}
-        # It looked, and made nothing: web's container was never there.
+        # The doctor only inspects: it has not created the container of web.
         assert f"{name}-web-1" not in stacks.docker("ps", "--all", "--format", "{{.Names}}")
         assert any("web has no container" in d.gaps for d in again.ended(Outcome.NOT_EXAMINED))

@@ -1,4 +1,4 @@
-"""haop finds the engine as `docker` does, and refuses one that it could not use."""
+"""haop finds the Docker daemon as the `docker` CLI does, and refuses a daemon that it cannot use."""
 
 import json
 import os
@@ -37,7 +37,7 @@ def shop() -> Iterator[Cluster]:
 
 @pytest.fixture
 def config(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Docker's own configuration, empty, of this test alone; the plugins are found as before."""
+    """An empty Docker configuration for this test; the CLI plugins are still found."""
     folder = folder / "docker"
     folder.mkdir()
     (folder / "config.json").write_text("{}")
@@ -47,7 +47,7 @@ def config(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_the_engine_writes_through_no_link_in_a_volume(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would follow one as the container's root. Where haop may enter a volume's folder it never asks the engine."""
+    """Docker would follow a link as the container's root. With access to the volume's folder, haop bypasses Docker."""
     monkeypatch.setattr(ContainerFiles, "host_volume", lambda *_: None)
     containers, volume = (
         support.containers(shop).stack.containers,
@@ -121,7 +121,7 @@ def test_an_engine_of_another_machine_is_refused(
 
 
 def test_a_container_that_ends_at_any_moment_is_looked_at_and_held_back(folder: Path) -> None:
-    """At some moments of its end the runtime fails, in a dozen different words, what the engine still asks of it."""
+    """While a container exits, the container runtime fails Docker's requests with many different messages."""
     require_compose()
     containers, volume = Containers(folder.name, "of this test"), f"{folder.name}_db1"
     labels = {IDENTITY: "of this test", "com.docker.compose.project": folder.name, "com.docker.compose.service": "db1"}
@@ -165,7 +165,7 @@ def until(over: threading.Event, act: Callable[[], object]) -> None:
 def test_a_quick_program_is_heard_to_its_first_word(
     shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On a busy machine a program has ended before anybody reads the answer's head: all of it comes at once."""
+    """On a busy machine the program exits before the client reads the response headers, so all arrives at once."""
     with answers_in_one_piece(folder / "engine.sock") as address:
         monkeypatch.setenv("DOCKER_HOST", address)
         containers = Containers(shop.project.spec.name, shop.secrets.cluster_id)
@@ -181,7 +181,7 @@ def test_a_quick_program_is_heard_to_its_first_word(
 
 @contextmanager
 def answers_in_one_piece(path: Path) -> Iterator[str]:
-    """The engine, behind a socket that passes on what it says once it has said nothing for a while."""
+    """A proxy for the Docker socket that buffers responses until Docker is silent for 0.3 s."""
     real = engine_address().removeprefix("unix://")
 
     class Relay(socketserver.BaseRequestHandler):

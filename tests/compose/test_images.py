@@ -1,4 +1,4 @@
-"""Images of extensions: their init scripts run as in the official image, and their settings reach every node."""
+"""Extension images: their init scripts run as in the official image, and their settings reach every node."""
 
 import os
 from dataclasses import replace
@@ -19,9 +19,9 @@ SETTINGS = {
     "work_mem": "7MB",  # from an included folder
     "extension.text": "it's a \\ in /var/lib/postgresql/data/pgdata",
     "maintenance_work_mem": "90MB",  # haop.toml overrides the image
-    "wal_level": "replica",  # and so does haop
+    "wal_level": "replica",  # haop's own settings override it, too
     "max_wal_senders": "22",
-    "default_text_search_config": "pg_catalog.simple",  # not initdb's choice, as on every runtime
+    "default_text_search_config": "pg_catalog.simple",  # not initdb's choice; the same on every runtime
 }
 
 
@@ -124,7 +124,7 @@ def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(
             (home / "1.sh").write_text(text)
             done = haop("-C", "shop", "up")
             assert (done.code, reason in done.err) == (1, True), done.err
-            made.runtime.stop("db1")  # Docker restarts it again and again
+            made.runtime.stop("db1")  # it is in a restart loop
         (home / "1.sh").write_text("")
         assert haop("-C", "shop", "up").code == 0
         assert settings(made, "db2", ["config_file"]) == {"config_file": "/etc/haop/postgresql.conf"}, "nothing to keep"

@@ -1,4 +1,4 @@
-"""The kernel's word on a node that has ended, while Docker still takes its container down."""
+"""haop asks the kernel whether a node's processes have exited, while Docker still tears down the container."""
 
 import errno
 import os
@@ -39,7 +39,7 @@ def shop() -> Iterator[Cluster]:
 
 @pytest.fixture
 def seen(shop: Cluster) -> ComposeRuntime:
-    """One that has seen both nodes run, and remembers nothing of other tests."""
+    """A new runtime object that has observed both nodes running and has no state from other tests."""
     made = ComposeRuntime(shop.project, support.containers(shop).stack.identity)
     for node in shop.project.spec.nodes:
         assert made.state(node.name).state is State.RUNNING
@@ -48,7 +48,7 @@ def seen(shop: Cluster) -> ComposeRuntime:
 
 @pytest.fixture
 def standby(shop: Cluster) -> Iterator[str]:
-    """A standby that is whole again afterwards."""
+    """The standby's name; `up` repairs the node afterwards."""
     name = support.standby_of(shop)
     yield name
     up(shop, support.Quiet(), lambda _: True)
@@ -65,7 +65,7 @@ def test_who_has_ended_is_fenced_at_once_and_stays_so(seen: ComposeRuntime, stan
     os.kill(first_process(seen, standby), signal.SIGKILL)
     wait_until(lambda: seen.data.fence_dead(standby), deadline=10, waiting_for="the fence")
     assert seen.state(standby).fenced
-    seen.data.fence(standby)  # as a failover completes it
+    seen.data.fence(standby)  # a failover completes the fence like this
     found = seen.state(standby)
     assert (found.state, found.fenced, found.intruder) == (State.STOPPED, True, None)
 
@@ -73,7 +73,7 @@ def test_who_has_ended_is_fenced_at_once_and_stays_so(seen: ComposeRuntime, stan
 def test_who_was_started_again_meanwhile_is_not_dead(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its server began before the marker was there. One that begins later refuses to start."""
+    """The server started before the fence marker existed. A later start would be refused."""
     monkeypatch.setattr(Containers, "has_lost_its_first_process", lambda *_: True)
     assert not seen.data.fence_dead(standby)
 
@@ -99,7 +99,7 @@ def test_another_container_on_the_same_data_is_noticed(seen: ComposeRuntime, sta
 def test_a_kernel_that_shows_no_containers_proves_nothing(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As that of a virtual machine's host; this machine's own shows them."""
+    """Simulates Docker in a virtual machine, whose processes the host's kernel does not show."""
     monkeypatch.setattr(kernel, "is_of", lambda *_: False)
     assert not seen.data.fence_dead(standby)
     found = seen.state(standby)
@@ -107,7 +107,7 @@ def test_a_kernel_that_shows_no_containers_proves_nothing(
 
 
 def test_processes_that_cannot_be_read_have_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A fake: a kernel without free files would break all other tests."""
+    """A mock: really exhausting the kernel's file table would break all other tests."""
 
     def refuse(*_: object, **__: object) -> None:
         raise OSError(errno.ENFILE, os.strerror(errno.ENFILE))
@@ -117,7 +117,7 @@ def test_processes_that_cannot_be_read_have_not_ended(monkeypatch: pytest.Monkey
 
 
 def test_a_paused_primary_is_replaced_while_dockers_kill_hangs(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A fake: other tests need this engine."""
+    """A mock: other tests need the Docker daemon."""
     old, promoted, kill = support.primary_of(shop), threading.Event(), Containers._kill
     own, ran = support.containers(shop).stack.containers.id(old), {}
 
@@ -144,7 +144,7 @@ def test_a_paused_primary_is_replaced_while_dockers_kill_hangs(shop: Cluster, mo
 def test_an_engine_that_says_it_has_ended_is_not_believed(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Fakes: an engine that has lost track of a container, and an ordinary user, who may not kill it."""
+    """Mocks: Docker has lost track of a container, and the user has no permission to kill it."""
 
     def refuse(*_: object) -> None:
         raise PermissionError
@@ -168,7 +168,7 @@ def sleeper() -> Iterator["subprocess.Popen[bytes]"]:
 def test_a_stranger_with_the_id_of_a_containers_process_is_left_alone(
     sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A fake: nobody can make the kernel use an ID again at just that moment."""
+    """A mock: a test cannot make the kernel reuse a PID at the right moment."""
     container = uuid4().hex
     assert kernel.first_process({"Id": container, "State": {"Pid": sleeper.pid}}) is None
     monkeypatch.setattr(kernel, "_processes", lambda _: [sleeper.pid])
@@ -185,7 +185,7 @@ def test_a_frozen_control_group_is_seen_and_killed(
     places = [top / "freezer"] if version == 1 else [top / "unified", top]
     if not (root := next((each for each in places if os.access(each / "cgroup.procs", os.W_OK)), None)):
         pytest.skip(f"no control group of version {version} can be made here")
-    if version == 2:  # as on a machine that has no other
+    if version == 2:  # simulate a machine with only cgroup v2
         groups = kernel._groups
         monkeypatch.setattr(kernel, "_GROUPS", str(root))
         monkeypatch.setattr(kernel, "_groups", lambda process: b"".join(groups(process).splitlines()[-1:]))
@@ -220,5 +220,5 @@ def test_a_frozen_control_group_is_seen_and_killed(
 def test_a_cpu_share_that_all_containers_have_in_common_is_seen(
     groups: str, common: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kernel, "_groups", lambda _: groups.encode())  # one machine has only one of these layouts
+    monkeypatch.setattr(kernel, "_groups", lambda _: groups.encode())  # a machine has only one of these cgroup layouts
     assert kernel.has_common_share({"Id": "ID", "State": {"Pid": 7}}) is common

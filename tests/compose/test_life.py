@@ -1,4 +1,4 @@
-"""A stack that lives on its own: reboots, fences, first boots, health, init scripts, with haop or without."""
+"""The lifecycle of a stack, with and without haop: reboots, fencing, first boot, health checks, init scripts."""
 
 import gzip
 import json
@@ -43,7 +43,7 @@ def rows_are_kept(cluster: Cluster) -> None:
 
 @contextmanager
 def only_primary_ever(cluster: Cluster, name: str) -> Iterator[None]:
-    """All the while every node is asked for its role; no other may ever be primary, alone or beside that one."""
+    """Poll every node's role during the block; no other node may be primary at any time."""
     own, over, seen = Cluster.of(cluster.project), threading.Event(), list[tuple[str, ...]]()
 
     def watch() -> None:
@@ -54,7 +54,7 @@ def only_primary_ever(cluster: Cluster, name: str) -> Iterator[None]:
         watching = pool.submit(watch)
         try:
             yield
-            # Who looks from elsewhere may have been the first to see it.
+            # The block may have seen the primary before the polling thread did.
             wait_until(
                 lambda: (name,) in seen or watching.done(), deadline=60, waiting_for=f"{name} to be seen as primary"
             )
@@ -65,7 +65,7 @@ def only_primary_ever(cluster: Cluster, name: str) -> Iterator[None]:
 
 
 def settled(cluster: Cluster, name: str) -> bool:
-    """Whether a node that was started answers, or has ended."""
+    """Whether a started node accepts connections or has exited."""
     return isinstance(cluster.engine.observe().node(name), Reachable) or not stacks.running(cluster, name)
 
 
@@ -76,7 +76,7 @@ def cut_power(cluster: Cluster) -> None:
 
 
 def boot(cluster: Cluster, order: Sequence[str], *, one_by_one: bool) -> None:
-    """Start containers as an engine does at boot: in any order, at once or with time between them."""
+    """Start containers as Docker does at boot: in any order, at once or one by one."""
     for name in order:
         stacks.docker("start", stacks.container(cluster, name))
         if one_by_one:
@@ -84,7 +84,7 @@ def boot(cluster: Cluster, order: Sequence[str], *, one_by_one: bool) -> None:
 
 
 def fail_over(cluster: Cluster, haop: Haop) -> str:
-    """Kill the primary's container, fail over; the new primary."""
+    """Kill the primary's container, fail over, and return the new primary."""
     stacks.docker("kill", stacks.container(cluster, support.primary_of(cluster)))
     done = haop("-C", str(cluster.project.root), "failover", "--yes")
     assert done.code == 0, done.err
@@ -169,7 +169,7 @@ def test_up_waits_for_a_stack_that_comes_up_by_itself(folder: Path, new: bool) -
         assert stacks.up(cluster).health is Health.HEALTHY
 
 
-# --- The fence
+# --- Fencing
 
 
 def test_a_fenced_primary_refuses_until_it_is_rejoined(folder: Path, haop: Haop) -> None:
@@ -204,7 +204,7 @@ def test_a_fenced_primary_refuses_until_it_is_rejoined(folder: Path, haop: Haop)
         rows_are_kept(cluster)
 
 
-# --- With no haop around
+# --- Without haop
 
 
 def redis_says(port: int, *commands: str) -> str:
@@ -266,7 +266,7 @@ def answers(cluster: Cluster, node: str) -> bool:
 
 
 def health(cluster: Cluster, node: str) -> tuple[str, str]:
-    """The engine's word, and what the last check printed."""
+    """Docker's health status, and the output of the last check."""
     found = stacks.inspect(cluster, node)["State"]["Health"]
     return found["Status"], found["Log"][-1]["Output"].strip() if found["Log"] else ""
 
@@ -281,7 +281,7 @@ def await_health(cluster: Cluster, node: str, word: str, told: str) -> None:
 
 
 def a_check_that_is_killed_does_no_harm(cluster: Cluster) -> None:
-    """The engine kills the check's shell alone; the server inherits the rest, and must not take its end for a crash."""
+    """Docker kills only the check's shell. The postmaster inherits its children; their exit is no crash."""
     slow = """mkdir /tmp/slow; real=$(command -v psql)
         printf '#!/bin/sh\\nsleep 1\\nexec %s "$@"\\n' "$real" >/tmp/slow/psql
         chmod +x /tmp/slow/psql; PATH=/tmp/slow:$PATH sh /etc/haop/health.sh & sleep 0.5; kill -9 $!; wait"""
@@ -352,7 +352,7 @@ def test_init_scripts_run_once_on_the_first_node_in_the_applications_database(fo
             stacks.up(cluster)
 
 
-# What the server leaves that ends with the script's container names a program that is there the next time as well.
+# A server that is killed with its container leaves a lock file, whose PID exists again at the next start.
 STALE = b"echo 1 >/var/run/postgresql/.s.PGSQL.5432.lock"
 
 
@@ -383,7 +383,7 @@ def commands(cluster: Cluster, node: str) -> str:
 
 
 def ends_by_itself(cluster: Cluster, node: str) -> None:
-    """The trap's own exit code; SIGKILL after the grace period would leave 137."""
+    """Expect the exit code of the script's trap; SIGKILL after the grace period would give 137."""
     stacks.docker("stop", "--time", "60", stacks.container(cluster, node))
     assert stacks.inspect(cluster, node)["State"]["ExitCode"] == 143
 
@@ -429,7 +429,7 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
 
     with stacks.ended(cluster):
         argv = endless_up.argv(cluster.project.root)
-        # Ctrl-C reaches the whole group of the terminal, `docker compose` included.
+        # Ctrl-C reaches the terminal's whole process group, including `docker compose`.
         with subprocess.Popen(
             argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True
         ) as process:
@@ -447,14 +447,14 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
 
 
 def test_who_has_just_been_started_hears_that_it_is_to_stop(folder: Path) -> None:
-    """Process 1 ignores signals until it has a handler: a stop would end with SIGKILL, after two minutes."""
+    """PID 1 ignores signals until it installs a handler; a stop would then end in SIGKILL after two minutes."""
     with stacks.up_and_running(folder / "shop") as cluster:
         for _ in range(5):
             cluster.runtime.stop("db2")
             cluster.runtime.start(cluster.services()["db2"])
             cluster.runtime.stop("db2", seconds=30)
             ended = stacks.inspect(cluster, "db2")["State"]["ExitCode"]
-            assert ended in {0, 2, 143}, "it was killed"  # 2: the signal met gosu, as Go's runtime ends in process 1
+            assert ended in {0, 2, 143}, "it was killed"  # 2: the signal hit gosu; Go's runtime exits with 2 as PID 1
         assert stacks.up(cluster).health is Health.HEALTHY
 
 

@@ -1,4 +1,4 @@
-"""What differs between machines with Docker: the build of Compose, the engine's answers, SELinux."""
+"""Differences between Docker installations: the build of Compose, API responses, SELinux."""
 
 import os
 import shutil
@@ -19,7 +19,7 @@ def shop(folder):
 
 
 def test_compose_without_a_version_number_is_accepted(folder, monkeypatch):
-    """The build of conda-forge calls itself dev."""
+    """The conda-forge build reports its version as "dev"."""
     script = f'case "$*" in "compose version --short") echo dev ;; *) exec {shutil.which("docker")} "$@" ;; esac'
     (program := folder / "docker").write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)

@@ -53,7 +53,7 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
         support.sql(shop, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
         assert haop("-C", "shop", "down").code == 0
         places = {17: "pgdata", 18: "18/docker"}
-        for node in ("db1", "db2"):  # where a haop without this check has put the data
+        for node in ("db1", "db2"):  # an earlier haop without this check put the data there
             stacks.docker(
                 "run",
                 "--rm",

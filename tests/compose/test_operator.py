@@ -1,4 +1,4 @@
-"""An operator who is in the group docker, and not root, can do everything."""
+"""A non-root member of the group docker can run every command."""
 
 import os
 import re
@@ -22,7 +22,7 @@ LIFE = (
 
 @pytest.mark.core("other-user")
 def test_a_member_of_the_group_docker_needs_no_root(folder: Path, other_user: dict[str, Any]) -> None:
-    """Every file is that user's, and the engine's answers are enough."""
+    """The user owns every file, and haop needs only the Docker API."""
     socket = Path(os.environ.get("DOCKER_HOST", "/var/run/docker.sock").removeprefix("unix://"))
     who = {**other_user, "extra_groups": [socket.stat().st_gid], "env": {**os.environ, "HOME": str(folder)}}
     os.chown(folder, other_user["user"], other_user["group"])
@@ -34,7 +34,7 @@ def test_a_member_of_the_group_docker_needs_no_root(folder: Path, other_user: di
     name, first = f"shop-operator-{os.getpid()}", support.free_ports(3)
     made = haop("init", "shop", "--runtime", "compose", "--name", name, "--first-port", str(first))
     assert made.returncode == 0, made.stderr
-    config = folder / "shop" / "haop.toml"  # the drill's verdict must not depend on how busy this machine is
+    config = folder / "shop" / "haop.toml"  # the drill's verdict must not depend on the machine's load
     config.write_text(re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text()))
     try:
         for command in LIFE:

@@ -1,4 +1,4 @@
-"""What a stack shows to whoever looks: no secret, and no more rights than it needs."""
+"""A stack exposes no secret, and its containers have only the privileges that they need."""
 
 import os
 import re
@@ -41,7 +41,7 @@ def shop() -> Iterator[Cluster]:
 
 def secret_values(cluster: Cluster) -> dict[str, str]:
     values = dotenv.dotenv_values(cluster.project.root / ".env")
-    # Without its end, which would be shown escaped.
+    # Strip the special characters at the end, which would appear escaped.
     found = {
         key: value.removesuffix(support.AWKWARD) for key, value in values.items() if value and key.endswith("_PASSWORD")
     }
@@ -56,7 +56,7 @@ def of_each(say: Callable[[Cluster, str], str]) -> Callable[[Cluster], str]:
 
 USERS = {"db1": "postgres", "db2": "postgres", "redis": "redis"}
 SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
-    # where somebody may look, and a word that shows that the look was a real one
+    # each place that could leak a secret, and a word that proves that its output was read
     "inspect": (of_each(lambda c, name: stacks.docker("inspect", stacks.container(c, name))), "com.docker.compose"),
     "config": (lambda c: stacks.compose(c, "config"), "replication"),
     "logs": (of_each(stacks.log), "ready to accept connections"),
@@ -103,7 +103,8 @@ def test_the_folder_of_secrets_is_closed(shop: Cluster) -> None:
     folders = [path for path in secrets.iterdir() if path.is_dir()]
     for folder in (secrets, *folders):
         assert folder.stat().st_mode & 0o777 == 0o700, folder
-    assert {path.name for path in folders} == {"db1", "db2", "endpoint", "endpoint-replica", "redis"}  # of init
+    # `haop init` created these.
+    assert {path.name for path in folders} == {"db1", "db2", "endpoint", "endpoint-replica", "redis"}
     (remembered,) = (path for path in secrets.iterdir() if path not in folders)
     assert (remembered.name, remembered.stat().st_mode & 0o777) == ("superuser_password", 0o600)
 
@@ -122,7 +123,7 @@ def test_the_servers_own_copies_are_closed_and_in_memory(shop: Cluster) -> None:
 
 
 def test_psql_within_the_container_where_the_machine_has_none(shop: Cluster, folder: Path) -> None:
-    """As on a machine that has Docker and nothing of PostgreSQL; no password is left there, or shown meanwhile."""
+    """The host has Docker but no PostgreSQL client. No password is exposed during the session or left behind."""
     for program in ("docker", "sh"):
         (folder / program).symlink_to(str(shutil.which(program)))
     environment = {**os.environ, "PATH": str(folder)}
@@ -185,7 +186,7 @@ asyncio.run(main())
 
 
 def test_asyncpg_on_a_python_that_verifies_strictly_connects(shop: Cluster, haop: Haop, folder: Path) -> None:
-    """It was what refused the certificates of the first versions; it has a TLS and a way with words of its own."""
+    """asyncpg rejected the certificates of early haop versions; it has its own TLS code and DSN parser."""
     with zipfile.ZipFile(wheel("asyncpg", "3.13", folder)) as archive:
         archive.extractall(folder)
     (folder / "ask.py").write_text(ASYNCPG)
@@ -256,11 +257,11 @@ def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes
     assert [file for file in files if not Path(file).is_file()] == []
 
 
-# --- Who has the rights of postgres in a container
+# --- An attacker with the privileges of postgres in a container
 
 
 def test_the_servers_user_puts_no_link_in_roots_way(shop: Cluster) -> None:
-    """Whoever has broken into a server: root lays secrets out beside it, and clears what a rewind has kept."""
+    """Root writes secrets and deletes WAL kept from a rewind; a compromised server must not redirect either."""
     before = stacks.execute(shop, "db1", "cat /etc/passwd")
     planted = "ln -s /etc/passwd /run/haop/secrets/.new; ln -s /etc/passwd /run/haop/secrets/health_passfile.new"
     stacks.ask("exec", "--user", "postgres", stacks.container(shop, "db1"), "sh", "-c", planted)
@@ -277,7 +278,7 @@ def test_the_servers_user_puts_no_link_in_roots_way(shop: Cluster) -> None:
 
 
 def test_who_has_the_password_of_redis_does_not_switch_it_off(shop: Cluster) -> None:
-    """Nor what it has written, nor Redis itself."""
+    """Nor can the client disable persistence or shut Redis down."""
     port, password = shop.project.spec.sidecars["redis"].port, shop.secrets.values["REDIS_PASSWORD"]
     with redis.Redis(port=port, password=password) as client:
         assert client.set("a", 1)
@@ -304,7 +305,7 @@ def test_a_client_without_tls_is_refused_where_haop_toml_asks_for_it(shop: Clust
             dbname=login.database,
             sslmode="disable",
         )
-    # Whether a server is ready is asked without TLS.
+    # The readiness probe works without TLS.
     word = first_response(endpoint, login.user, login.database)
     assert word
     assert word.welcome

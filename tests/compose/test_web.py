@@ -1,4 +1,4 @@
-"""The application beside the database: what it is told, and that it survives a failover without a restart."""
+"""The `web` sidecar gets its connection settings, and survives a failover without a restart."""
 
 import json
 import urllib.request
@@ -18,7 +18,7 @@ IMAGE = 'image = "haop-test-web"'
 
 
 def with_web(*lines: str, source: str = IMAGE) -> Callable[[Cluster], Cluster]:
-    """A change of haop.toml: the application of the tests, on a free port."""
+    """A function that adds the test application to haop.toml, on a free port."""
 
     def change(made: Cluster) -> Cluster:
         spec = made.project.spec
@@ -31,7 +31,7 @@ def with_web(*lines: str, source: str = IMAGE) -> Callable[[Cluster], Cluster]:
 
 
 def ask(cluster: Cluster) -> dict[str, Any]:
-    """What the application says; it is patient: a connection may wait for a node that is gone."""
+    """The application's JSON status. The timeout is long: a connection may wait for a dead node."""
     web = cluster.project.spec.sidecars["web"]
     with urllib.request.urlopen(f"http://127.0.0.1:{web.port}/", timeout=60) as answer:
         found: dict[str, Any] = json.load(answer)
@@ -58,7 +58,7 @@ def writes_to(cluster: Cluster, node: str) -> None:
 
 
 def environment(cluster: Cluster) -> dict[str, str]:
-    """As `docker inspect` shows it to everybody who may ask the engine."""
+    """The environment that `docker inspect` shows to every user of Docker."""
     return dict(entry.split("=", 1) for entry in stacks.inspect(cluster, "web")["Config"]["Env"])
 
 
@@ -154,7 +154,7 @@ def test_files_hold_a_password_that_a_url_cannot(folder: Path) -> None:
         assert await_answer(cluster)["write"] == ["db1", "read-write", None]
 
 
-# --- Its own variables, its own image
+# --- Custom variables and images
 
 
 def test_own_variables_take_values_from_env(folder: Path) -> None:
@@ -174,7 +174,7 @@ def test_own_variables_take_values_from_env(folder: Path) -> None:
 
 
 def test_a_variable_that_env_lacks_is_refused(folder: Path, haop: Haop) -> None:
-    """Compose would go on with an empty one."""
+    """Compose would substitute an empty string."""
     made = support.make_project(folder / "shop", runtime="compose")
     with (made.project.root / "haop.toml").open("a") as file:
         file.write('\n[web]\nimage = "haop-test-web"\n[web.environment]\nTOKEN = "${NOWHERE}"\n')
@@ -202,7 +202,7 @@ def test_an_application_is_built_from_its_folder(folder: Path) -> None:
             stacks.docker("image", "rm", image)
 
 
-# --- It is part of the cluster
+# --- The application in status and up
 
 
 @pytest.mark.parametrize("gone", ["stop", "pause", "rm"])

@@ -1,4 +1,4 @@
-"""Which drill of the catalogue is tested on which deployment, and which one a deployment refuses."""
+"""The drills that are tested on each deployment, and the drills that each deployment refuses."""
 
 from haop.drills.catalogue import drills
 
@@ -6,13 +6,13 @@ _EVERYWHERE = (
     "connection-storm", "flapping-replication", "kill", "null", "out-of-memory", "partition-clients", "pause",
     "power-cut", "rolling-restart", "slow-network", "standby", "started-by-hand", "stop", "switchover",
 )  # fmt: skip
-# By runtime; "hosts" is Patroni on one host. These clusters have no backups: `restore` gets one of its own.
+# By runtime; "hosts" is Patroni on one host. These clusters have no backups: `restore` gets its own cluster.
 ON_ONE_MACHINE = {
     "local": (*_EVERYWHERE, "endpoint-killed", "guard-killed"),
     "compose": (*_EVERYWHERE, "endpoint-killed", "guard-killed", "crash", "partition", "partition-standby"),
     "hosts": (*_EVERYWHERE, "crash", "etcd-majority"),
 }
-# What needs several hosts, or does something else there.
+# Drills that need several hosts, or behave differently there.
 ON_THREE_HOSTS = (
     "partition",
     "host-down",
@@ -35,7 +35,7 @@ _NO_HOSTS = {
     "partition-one-way": "all nodes are on one machine",
     "partition-peers": "all nodes are on one machine",
 }
-# Of a cluster without a guard, an endpoint and backups, with the reason.
+# The drills that a cluster without guard, endpoint and backups refuses, with the reason.
 REFUSED = {
     "local": {
         **_NOT_SET_UP,

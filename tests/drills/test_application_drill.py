@@ -1,4 +1,4 @@
-"""A drill with an application: when its pages were back, and that a page that is not there stops the drill."""
+"""A drill with an application measures when its pages recover; a missing page stops the drill."""
 
 import json
 from collections.abc import Iterator
@@ -25,7 +25,10 @@ from tests.support import Quiet
 
 @contextmanager
 def with_application(where: Path, pages: str, *, one_host: bool = False, live: str = "/list") -> Iterator[Cluster]:
-    """A cluster whose haop.toml names pages of the trial project, which is served; without the kit it has one host."""
+    """A cluster whose haop.toml names pages of the running Django trial project.
+
+    With `one_host`, the project uses Django's own backend instead of `haop.django`.
+    """
     made = support.make_project(where, guard=True)
     with support.running(made):
         support.sql(made, "db1", TABLE, database="shop")
@@ -59,8 +62,8 @@ def test_pages_of_the_kit_are_back_with_the_database(folder: Path, haop: Haop) -
 
 
 def test_an_application_that_stays_behind_is_told(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Django's own backend with one host: it knows the old primary alone, which comes back as a standby."""
-    monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # it would be waited for in vain
+    """Django's own backend with one host knows only the old primary, which returns as a standby."""
+    monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # the application never recovers
     with with_application(folder / "shop", 'write_page = "/save"', live="/list", one_host=True) as shop:
         report = DrillRun(shop, find("kill"), Quiet()).run()
         assert report.verdict.word is Result.PASSED, "the database is judged"

@@ -1,4 +1,4 @@
-"""Every drill of the catalogue on a real cluster: what it breaks, what clients see, and that all is well afterwards."""
+"""Every drill of the catalogue on a real cluster: its fault, its effect on clients, and the cluster's recovery."""
 
 import inspect
 import re
@@ -28,7 +28,7 @@ from tests.hosts import test_three_hosts
 from tests.support import Quiet
 
 DOCS = Path(__file__).parents[2] / "docs"
-# Which drills change the primary; of the others some may, and it depends on who is quicker.
+# Drills that always (MOVES) or never (STAYS) change the primary. For the others it depends on a race.
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
     "null", "standby", "connection-storm", "flapping-replication", "out-of-memory", "slow-network", "partition-clients",
@@ -40,7 +40,7 @@ UNNOTICED = {"null", "slow-network", "etcd-majority"}
 
 @pytest.fixture(scope="module")
 def shop(runtime: str) -> Iterator[Cluster]:
-    """With a guard; every drill leaves it as it was, but for the primary."""
+    """A cluster with a guard. A drill may change its primary, but nothing else."""
     with support.folder() as folder:
         made = support.make_project(
             folder / "shop", runtime=runtime, guard=True, durability="sync", endpoint=runtime != "hosts"
@@ -53,12 +53,12 @@ def shop(runtime: str) -> Iterator[Cluster]:
     ("runtime", "name"),
     [(runtime, name) for runtime, names in ON_ONE_MACHINE.items() for name in names],
     indirect=["runtime"],
-    scope="module",  # else each case would start a cluster of its own
+    scope="module",  # otherwise each case would start its own cluster
 )
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
-    if intent.read(shop.project):  # a drill that failed must not be told of all others
+    if intent.read(shop.project):  # a failed drill must not fail all later cases
         up(shop, Quiet())
-    support.await_health(shop)  # on a busy machine the guard may just wait for the synchronous standby again
+    support.await_health(shop)  # on a busy machine the guard may still wait for the synchronous standby
     before = support.primary_of(shop)
     report = DrillRun(shop, find(name), Quiet()).run()
     assert report.verdict.word is Result.PASSED, report.verdict.reasons
@@ -115,7 +115,7 @@ def test_every_drill_has_a_test_case_that_runs_it():
         assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither run nor refused"
 
 
-@only_local  # the guard waits in the same way beside containers
+@only_local  # the guard waits in the same way with containers
 def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
     signal_to = pids.signal_to
 
@@ -132,7 +132,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
 
 
 def test_a_guarded_failover_has_its_phases_from_the_guard(shop: Cluster) -> None:
-    support.await_health(shop)  # the drill before may have ended before the guard made a standby synchronous again
+    support.await_health(shop)  # the previous drill may end before the guard makes a standby synchronous again
     report = DrillRun(shop, find("kill"), Quiet()).run()
     told = [(event.event, event.source) for event in report.events]
     by_guard = ["failure detected", "fenced", "promoted"]

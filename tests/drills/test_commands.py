@@ -1,4 +1,4 @@
-"""The commands that run drills: what they refuse before anything is broken, and the files that they write."""
+"""The drill commands: their refusals before any fault, and the files that they write."""
 
 import json
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ from tests.conftest import Haop
 
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
-    """Its guard replaces no primary that is stopped for a second: a drill ends that."""
+    """The guard tolerates a primary that is paused for a second, so the drill resumes it first."""
     with support.folder() as folder:
         config = support.make_project(folder / "shop", guard=True).project.root / "haop.toml"
         config.write_text(config.read_text().replace('# stopped_after = "0.5s"', 'stopped_after = "10s"'))
@@ -158,7 +158,7 @@ def test_a_long_transaction_is_not_lost_to_a_drill(haop: Haop, shop: Cluster, mo
 
 
 def test_an_outage_that_is_too_long_ends_the_drill(haop: Haop, shop: Cluster) -> None:
-    """The primary goes on before this cluster's guard would replace it."""
+    """The drill resumes the primary before the guard would replace it."""
     code, out, error = command(haop, shop, "run", "pause", "--max-outage", "1s")
     assert code == 3, out + error
     assert "ended by --max-outage: clients could not write for 1 s" in out

@@ -1,4 +1,4 @@
-"""The failover drill on real clusters, on both runtimes: what it promises, and that its measure can fail."""
+"""The failover drill on real clusters, on both runtimes: its guarantees, and that it detects lost writes."""
 
 import json
 from collections.abc import Iterator
@@ -29,10 +29,10 @@ from tests.conftest import MAJORS, RUNTIMES, only_local, require
 from tests.schemas import validated
 from tests.support import Quiet
 
-# What each runtime can stage: processes of one machine have no network between them that could be cut.
+# The faults of each runtime: local processes have no network between them that could be partitioned.
 FAULTS = ("kill", "stop", "pause", "partition")
 STAGED = [(runtime, fault) for runtime in RUNTIMES for fault in FAULTS if (runtime, fault) != ("local", "partition")]
-# Faults that leave the old primary alive, and unaware of what was decided without it.
+# Faults that leave the old primary alive and unaware of the failover.
 UNAWARE = [(runtime, fault) for runtime, fault in STAGED if fault in {"pause", "partition"}]
 
 
@@ -56,7 +56,7 @@ def begun(shared: Cluster) -> datetime:
 
 @pytest.fixture(scope="module")
 def report(shared: Cluster, begun: datetime) -> Report:
-    """One failover for the next three tests, which change nothing that the others look at."""
+    """One failover for the next three tests, which do not affect each other."""
     return drill(shared)
 
 
@@ -90,7 +90,7 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
     assert stored["verdict"] == "passed"
     ledger = ledger_file.load(shared.project.state / "drills" / f"{report.id}.ledger.gz")
     assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, "it can be judged again"
-    # The chart has those who follow the primary, until they were told to stop; each may have had one more answer.
+    # The chart counts the writers that follow the primary until their stop; each may get one more acknowledgement.
     assert 0 <= ledger.acknowledged() - sum(stored["acknowledged_per_bucket"]) <= len(ledger.writers)
     assert intent.read(shared.project) is None
 
@@ -114,7 +114,7 @@ def test_a_partition_is_refused_where_there_is_no_network_and_nothing_is_changed
     assert {*shared.project.state.glob("drills/*")} == reports
 
 
-# On containers the oldest version is killed only: versions differ in their servers, and local shows those.
+# In containers the oldest version gets only the kill: the local runtime covers the differences between versions.
 @pytest.mark.parametrize(
     ("runtime", "fault", "major"),
     [(*staged, major) for staged in STAGED for major in MAJORS
@@ -132,7 +132,7 @@ def test_each_fault_loses_nothing_and_redundancy_comes_back(folder: Path, runtim
         assert report.measured.acknowledged_before_fault > 50
         support.await_health(cluster)
         assert support.primary_of(cluster) == "db2"
-        # A clean stop hands everything over; after a crash it depends on what the primary had not sent.
+        # A clean shutdown sends all WAL; after a crash, unsent WAL may require pg_rewind.
         ways = ("follow",) if fault == "stop" else ("follow", "rewind")
         assert support.streaming(cluster).last_decision("db1").startswith(ways)
 
@@ -160,7 +160,7 @@ def test_three_nodes_the_third_follows_the_new_primary(folder: Path, runtime: st
 
 
 class CutStream(DrillRun):
-    """The standby stops receiving before the primary dies, so what is acknowledged then is lost."""
+    """Stops the standby's streaming before the primary dies, so the writes acknowledged meanwhile are lost."""
 
     def warm_up(self) -> None:
         super().warm_up()
@@ -209,7 +209,7 @@ def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folde
 def test_an_old_primary_that_was_not_fenced_is_found_out(
     folder: Path, runtime: str, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without the fence, a primary that is back acknowledges writes of the client that stayed with it."""
+    """Without the fence, the returning old primary acknowledges writes of the client that stayed connected."""
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         real, calls = support.streaming(cluster).data.fence, []
 
@@ -237,7 +237,7 @@ def test_an_old_primary_that_was_not_fenced_is_found_out(
 
 @only_local
 def test_a_write_whose_wait_for_a_standby_was_cancelled_is_not_acknowledged(folder: Path, runtime: str) -> None:
-    """PostgreSQL answers as if all were well, with a warning: the row is on the primary, and perhaps nowhere else."""
+    """PostgreSQL reports success with a warning: the row is on the primary, and perhaps on no standby."""
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
         spec, accounts, ledger = cluster.project.spec, cluster.accounts, Ledger(old_primary="db1")
@@ -259,7 +259,7 @@ def test_a_write_whose_wait_for_a_standby_was_cancelled_is_not_acknowledged(fold
 
 
 def indeterminate(ledger: Ledger) -> list[int]:
-    """The rows of writes that a server answered, and whose fate is open."""
+    """The IDs of writes that a server answered but whose outcome is unknown."""
     logs = (*ledger.writers, ledger.pinned)
     return [write.id for log in logs for write in log if write.outcome is Outcome.INDETERMINATE and write.node]
 

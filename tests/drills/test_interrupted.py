@@ -1,6 +1,6 @@
-"""A drill that ends at any instant, by any signal, leaves a cluster that `haop drill heal` brings back.
+"""`haop drill heal` repairs the cluster after a drill was interrupted at any instant, by any signal.
 
-One cluster for each runtime goes through all of it: synchronous as processes, asynchronous as containers.
+Each runtime uses one cluster for all tests: synchronous as processes, asynchronous as containers.
 """
 
 import json
@@ -52,7 +52,7 @@ POINTS = {
 
 @dataclass
 class Shop:
-    """A running cluster with a user's table, and what is known of its drills."""
+    """A running cluster with a user's table, and the measured durations of its drills."""
 
     cluster: Cluster
     lengths: dict[str, float] = field(default_factory=dict)
@@ -69,7 +69,7 @@ class Shop:
         return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def length(self, fault: str) -> float:
-        """How long a drill takes that nobody interrupts, in seconds."""
+        """The duration of an uninterrupted drill, in seconds."""
         if fault not in self.lengths:
             begun = time.monotonic()
             process = self.begin("run", fault, "--json")
@@ -82,7 +82,7 @@ class Shop:
         return self.lengths[fault]
 
     def order(self) -> list[tuple[object, ...]]:
-        """Buy something; what the table holds then, on every node."""
+        """Insert a row, wait until every standby has it, and return the table's digest."""
         cluster, primary = self.cluster, support.primary_of(self.cluster)
         support.sql(cluster, primary, "INSERT INTO orders (item) VALUES (gen_random_uuid())", database="shop")
         content = support.sql(cluster, primary, CONTENT, database="shop")
@@ -99,7 +99,7 @@ class Shop:
         assert done.exit_code == 0, (done.output, done.exception)
 
     def assert_whole(self, content: list[tuple[object, ...]]) -> None:
-        """Healthy, nothing open, nothing of the drill left, and the user's table as it was, on every node."""
+        """Assert health, no pending operation, no leftovers of the drill, and an unchanged table on every node."""
         cluster = self.cluster
         found = status.observe(cluster)
         assert found.health is Health.HEALTHY, found.findings
@@ -154,7 +154,7 @@ def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
 @pytest.mark.soak_only
 @pytest.mark.repeated(30)
 def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repetition: int) -> None:
-    fault = shop.drills[(SEED + repetition) % len(shop.drills)]  # thirty of them have each drill
+    fault = shop.drills[(SEED + repetition) % len(shop.drills)]  # thirty repetitions cover every drill
     instant = Timer(random.Random(f"{SEED} {repetition}").random() * shop.length(fault))
     content = shop.order()
     interrupt(shop.command("run", fault), LAST, sooner=instant)
@@ -165,7 +165,7 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
 def test_a_drill_that_is_told_to_end_says_how_to_heal(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
-    content = shop.order()  # the one that is undone when the drill ends, not when it is healed
+    content = shop.order()  # the drill undoes this fault when it exits, before any heal
     said = interrupt(shop.command("failover", "--fault", fault), f"before {_RUN}.react", number=ending)
     assert "repair the cluster: haop drill heal" in said
     services = [node.service for node in shop.cluster.engine.observe().nodes]
@@ -181,7 +181,7 @@ def test_a_drill_that_is_told_to_end_says_how_to_heal(shop: Shop, ending: signal
 def test_what_begins_to_break_breaks_before_it_is_mended(
     shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An engine does what it was asked for, though nobody waits for its answer any more."""
+    """Docker completes a request even if its client has stopped waiting, so the cleanup must come after the fault."""
     cluster, content, primary = shop.cluster, shop.order(), support.primary_of(shop.cluster)
     really = getattr(cluster.runtime, fault)
 
@@ -244,7 +244,7 @@ def test_what_is_open_is_healed_first_and_only_after_asking(shop: Shop) -> None:
     old = support.primary_of(cluster)
     root = ["-C", str(cluster.project.root)]
     intent.write(cluster.project, intent.Intent(action="drill failover kill", fault="kill", node=old, at="noon"))
-    support.streaming(cluster).data.fence(old)  # by a drill that has promoted nobody
+    support.streaming(cluster).data.fence(old)  # as by a drill that was killed before the promotion
     for command in (["drill", "failover"], ["drill", "heal"]):
         refused = CliRunner().invoke(app, [*root, *command])
         assert refused.exit_code == 2
@@ -258,7 +258,7 @@ def test_what_is_open_is_healed_first_and_only_after_asking(shop: Shop) -> None:
     assert (nothing.exit_code, nothing.stdout) == (0, "nothing to repair: no drill or switchover was interrupted\n")
 
 
-@only_local  # who follows whom is a matter of the servers
+@only_local  # the replication topology does not depend on the runtime
 def test_a_standby_that_was_not_told_of_the_new_primary_follows_it_once_healed(
     folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,4 +1,4 @@
-"""The page of a drill in a real browser: on a phone, a laptop and paper, light and dark, and with hostile texts."""
+"""The HTML report of a drill in a real browser: phone, laptop and print, light and dark, and with hostile text."""
 
 import base64
 import json
@@ -39,14 +39,14 @@ EVENTS = (
 
 
 def seen(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]:
-    """A report with its history."""
+    """A report with its ledger."""
     ledger = history(usual(), usual("writer 2", 2), lost=lost)
     values = {"measured": measure(ledger), "events": EVENTS, "bucket_span": (-1.0, 3.5), "promoted_by": Promoter.GUARD}
     return report(**{**values, **changes}), ledger
 
 
 def hostile() -> tuple[Report, Ledger]:
-    """Whatever others can write is hostile: settings, names, messages of servers."""
+    """A report with hostile text in every untrusted field: settings, names, server messages."""
     made, ledger = seen(
         lost=(7, 8),
         verdict=Verdict(Result.MISSED, (HOSTILE,)),
@@ -77,7 +77,7 @@ def browser(request: pytest.FixtureRequest) -> Iterator[Any]:
         yield opened
 
 
-# Of each element with text of its own: the contrast of its colour with what is behind it (WCAG 2, relative luminance).
+# The contrast between text and background of each element with text (WCAG 2, relative luminance).
 CONTRAST = """
 const parts = (colour) => colour.match(/[\\d.]+/g).map(Number)
 const luminance = (colour) => parts(colour).slice(0, 3).map((part) => part / 255).map(

@@ -1,4 +1,4 @@
-"""What is told of past drills, of several in a row, and of what can be broken. Nothing runs."""
+"""Stored drill reports: history, series of drills, and the list of available drills. No server runs."""
 
 import json
 from collections.abc import Iterator
@@ -124,7 +124,7 @@ def test_a_stored_report_is_the_report(shop: Cluster, haop: Haop) -> None:
     "example", sorted((Path(__file__).parent / "reports").glob("*.json")), ids=lambda path: path.stem
 )
 def test_reports_of_every_version_fit_their_schema_and_are_read(example: Path) -> None:
-    """The published schema only grows: what an earlier haop wrote stays valid, and is shown."""
+    """The published schema only grows: reports of earlier versions stay valid and can be shown."""
     document = json.loads(example.read_text())
     validated(document)
     with pytest.raises(jsonschema.ValidationError):
@@ -175,7 +175,7 @@ def test_what_users_of_an_application_saw_is_told_and_older_reports_go_without(s
     assert history.read(first) == older
     assert history.read(last) == seen
     kept = json.loads(last.read_text())
-    del kept["application"]["longest_write_gap_seconds"]  # as it was first written
+    del kept["application"]["longest_write_gap_seconds"]  # the first format lacked this key
     between = last.with_name("20260131T093100-failover-kill.json")
     between.write_text(json.dumps(kept))
     assert history.read(between) == replace(seen, application=replace(SEEN, longest_write_gap_seconds=None))
@@ -226,7 +226,7 @@ DAMAGE: list[tuple[str, Any]] = [
 
 
 def test_no_damage_to_a_report_is_fatal(shop: Cluster, haop: Haop) -> None:
-    """Each field in turn is something else: the report is named as damaged, or can be shown all the same."""
+    """Each field in turn gets a wrong value: the report is either listed as damaged or still shown."""
     (path,) = keep(shop, report())
     for key, value in DAMAGE:
         path.write_text(json.dumps({**report().document(), key: value}))

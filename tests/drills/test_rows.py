@@ -1,4 +1,4 @@
-"""Rows and transactions that are not as clients were told: each kind provoked on a real server, and told."""
+"""The drill detects lost, unexpected, torn, duplicate and reordered writes, each provoked on a real server."""
 
 import re
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests import support
 
 pytestmark = pytest.mark.quick
 
-# What a server leaves that forgets, repeats, mixes up or invents writes. Entries of lists are pairs: id and proof.
+# Simulates a server that loses, repeats, reorders or invents writes. List entries are pairs of ID and proof.
 TAMPERED = """
     DELETE FROM haop_drill.writes WHERE id = 1;
     INSERT INTO haop_drill.writes VALUES ({invented}, {proof});
@@ -34,14 +34,14 @@ def test_each_kind_of_row_is_found(folder: Path) -> None:
         cluster.engine.await_replay(made, held=True)
         with Workload(ledger, nodes, accounts.application).running():
             wait_until(lambda: min(map(len, ledger.transaction_writers)) > 200, deadline=60, waiting_for="transactions")
-            cluster.runtime.pause("db1")  # it does what it was asked for, though nobody waits for its answer any more
+            cluster.runtime.pause("db1")  # the server later commits writes whose clients have timed out
             gave_up = lambda: any(each.outcome is Outcome.INDETERMINATE for each in ledger.writers[0])  # noqa: E731
             wait_until(gave_up, deadline=10, pause=0.01, waiting_for="a client to give up")
             cluster.runtime.resume("db1")
             seen = ledger.acknowledged()
             wait_until(lambda: ledger.acknowledged() > seen + 20, deadline=30, waiting_for="writes again")
         _, lists, _ = queries.read_ledger(nodes["db1"], accounts.admin, spec.database)
-        torn, mixed, repeated = sorted(lists)[:3]  # these have no transaction of the pause
+        torn, mixed, repeated = sorted(lists)[:3]  # these lists have no transaction from the time of the pause
         invented, proof = queries.row(10**9)
         tampered = TAMPERED.format(invented=invented, proof=proof, repeated=repeated, torn=torn, mixed=mixed)
         support.sql(cluster, "db1", tampered, database=spec.database)
@@ -59,7 +59,7 @@ def test_each_kind_of_row_is_found(folder: Path) -> None:
 
 
 def test_the_history_is_written_as_elle_reads_it(folder: Path) -> None:
-    """One value for each micro-operation, each operation completed once, and at the end all lists."""
+    """Each micro-operation has one value, each operation completes once, and the last line reads all lists."""
     from tests.unit.test_transactions import serial
 
     ledger, lists = serial([Outcome.ACKNOWLEDGED, Outcome.INDETERMINATE, Outcome.REFUSED, Outcome.INDETERMINATE] * 5)

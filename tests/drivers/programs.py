@@ -70,11 +70,11 @@ class Client:
     process: "subprocess.Popen[str]"
     acknowledged: list[str] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
-    node: str | None = None  # that answered the last attempt; None after an error
+    node: str | None = None  # the node that answered the last attempt; None after an error
     _attempts: int = 0
 
     def write(self) -> str | None:
-        """One new row; the node that acknowledged it."""
+        """Insert one row and return the node that acknowledged it."""
         self._attempts += 1
         if self.attempt(token := f"{self.name} {self._attempts}"):
             self.acknowledged.append(token)
@@ -109,7 +109,7 @@ def client(driver: Driver, address: str, *, label: str = "", unprepared: bool = 
 
 
 def require_drivers() -> None:
-    """Skip, with the reason, where one is missing."""
+    """Skip the test, with the reason, if a driver is missing."""
     files = (_JAR, INSTALLED / "python", INSTALLED / "generated", INSTALLED / "java", Path(_GO))
     missing = [name for name in ("node", "java", "php", "ruby") if not shutil.which(name)]
     missing += [str(path) for path in files if not path.exists()]
@@ -119,7 +119,7 @@ def require_drivers() -> None:
 
 
 def prepare(cluster: Cluster) -> None:
-    """The function that clients call, on all nodes."""
+    """Create the function that clients call, and wait until the standby has it."""
     with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as owner:
         owner.execute(_ATTEMPT)
     database, standby = cluster.project.spec.database, support.standby_of(cluster)

@@ -1,4 +1,4 @@
-"""Drivers with their defaults and one host name go through a kill, a hang and a switchover by the endpoint."""
+"""Drivers with default settings and one host name survive a kill, a hang and a switchover through the endpoint."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -16,13 +16,13 @@ from tests.drivers.programs import DRIVERS, Client, Driver, client, lost, prepar
 from tests.guard.conftest import await_healthy, await_watching
 from tests.tiers.versions import OLDEST
 
-# These read their format only, and connect with psycopg.
+# These clients only parse their format, and connect with psycopg.
 OF_PSYCOPG = {"env", "django", "sqlalchemy"}
 
 
 @pytest.fixture
 def shop() -> Iterator[Cluster]:
-    """With TLS, which lib/pq requires by default."""
+    """A cluster with TLS, which lib/pq requires by default."""
     require_drivers()
     with support.folder() as folder:
         made = support.make_project(folder / "shop", postgres=require(OLDEST), guard=True, endpoint=True)
@@ -32,7 +32,7 @@ def shop() -> Iterator[Cluster]:
 
 
 def plain_address(cluster: Cluster, driver: Driver) -> str:
-    """What an application has that knows nothing of haop."""
+    """The connection string of an application that is unaware of haop."""
     port = addresses.address(cluster.project.spec, read=False, network=False).port
     password = cluster.secrets.database_password
     return {
@@ -43,7 +43,7 @@ def plain_address(cluster: Cluster, driver: Driver) -> str:
 
 @contextmanager
 def writing(clients: list[Client]) -> Iterator[Callable[[str], None]]:
-    """Each writes all the time. Gives a function that waits until a node has acknowledged a write of each."""
+    """Keep every client writing. Yield a function that waits until a node has acknowledged a write of each."""
     done = threading.Event()
 
     def keep_writing(each: Client) -> None:

@@ -1,4 +1,4 @@
-"""What `haop dsn` prints, given to the real drivers; docs/drivers.md has the results."""
+"""Real drivers connect with the output of `haop dsn`; docs/drivers.md has the results."""
 
 import re
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ Clients = dict[tuple[Driver, str], Client]
 
 @pytest.fixture(scope="module", params=MAJORS, ids=["tls", "plain"])
 def shop(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """The system's build of the oldest version has TLS, the wheel's build of the newest has not."""
+    """The system's build of the oldest version has TLS; the wheel's build of the newest has none."""
     require_drivers()
     with support.folder() as folder:
         root = support.make_project(folder / "shop", postgres=require(request.param), endpoint=True).project.root
@@ -39,7 +39,7 @@ def shop(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 def dsn(haop: Haop, cluster: Cluster, driver: Driver, route: str, *options: str) -> str | None:
-    """None if it is refused; then the hint names a route that is not."""
+    """The output of `haop dsn`, or None if it refuses the route; its hint must then name a route that works."""
     asked = ("-C", str(cluster.project.root), "dsn", "--show-password", "--format", driver.form, *options)
     done = haop(*asked, "--route", route)
     if done.code == 0:
@@ -50,7 +50,7 @@ def dsn(haop: Haop, cluster: Cluster, driver: Driver, route: str, *options: str)
 
 
 def start(stack: ExitStack, haop: Haop, cluster: Cluster, *options: str) -> Clients:
-    """A client of each driver on each route, with the setting that `haop dsn` names for the pooler."""
+    """Start a client of each driver on each route, with the setting that `haop dsn` names for the pooler."""
     return {
         (driver, route): stack.enter_context(
             client(driver, address, label=route, unprepared=route == "pooler" and driver.form in UNPREPARED)
@@ -66,7 +66,7 @@ def errors(clients: Clients) -> dict[str, list[str]]:
 
 
 def table(reads_from_standby: dict[tuple[Driver, str], bool]) -> str:
-    """The page explains the numbers."""
+    """The table of docs/drivers.md; that page explains the footnote numbers."""
 
     def cell(driver: Driver, route: str) -> str:
         if (driver, route) not in reads_from_standby:
@@ -106,7 +106,7 @@ def test_each_format_reads_and_writes_after_a_switchover_as_the_manual_says(haop
 
 @pytest.mark.parametrize("shop", MAJORS[:1], ids=["tls"], indirect=True)
 def test_each_format_rejects_a_server_of_another_authority(haop: Haop, shop: Cluster, folder: Path) -> None:
-    """A driver may ignore a parameter without a word."""
+    """A driver may silently ignore a parameter."""
     ours, other = str(shop.project.tls / "ca.crt"), str(certificates.authority(folder, "other"))
     for driver in DRIVERS:
         address = dsn(haop, shop, driver, "endpoint").replace(ours, other)

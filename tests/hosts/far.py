@@ -1,9 +1,9 @@
-"""Puts a host far away from another one: each packet to it waits. Runs in the network of the host, until it is ended.
+"""Adds latency to the packets for one address. Runs in the host's network namespace until it is killed.
 
-    nsenter --net=/proc/PID/ns/net python far.py ADDRESS SECONDS
+    nsenter --net=/proc/PID/ns/net python latency.py ADDRESS SECONDS
 
-The kernel's own means for that, netem, is missing in many small ones. So the route leads through a device whose packets
-this program gets, and gives back later.
+Many small kernels lack netem. So the route leads through a TUN device, whose packets this program reads and writes back
+later.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ def main(address: str, delay: float) -> None:
     run(("ip", "link", "set", "far", "up"))
     settings = Path("/proc/sys/net/ipv4")
     (settings / "ip_forward").write_text("1")
-    (settings / "conf/far/accept_local").write_text("1")  # they come back with this host as the sender
+    (settings / "conf/far/accept_local").write_text("1")  # the packets return with this host's source address
     for name in ("all", "far", "eth0"):
         (settings / "conf" / name / "rp_filter").write_text("0")
     run(("ip", "route", "replace", address, "dev", "eth0", "table", TABLE))

@@ -1,7 +1,7 @@
 #!/bin/sh
-# One host of the tests, in namespaces of its own: what a machine with Docker and sshd is to haop.
+# Simulates one machine with Docker and sshd, in its own namespaces.
 #   unshare -m -n -u -p -f --mount-proc sh host.sh NAME ADDRESS FOLDER [COMMAND OF THE ENGINE...]
-# Whoever starts it gives it the network device eth0. It writes its log to standard output.
+# The caller adds the network device eth0. The log goes to standard output.
 set -eu
 name=$1 address=$2 folder=$3
 shift 3

@@ -18,10 +18,10 @@ _SSH = Path("/etc/ssh/ssh_config.d")
 
 
 class Network:
-    """A switch in a namespace of its own: the firewall that Docker sets up here drops what others bridge."""
+    """A bridge in its own namespace: in the root namespace, Docker's firewall drops bridged packets."""
 
     def __init__(self) -> None:
-        """The first that no other test has."""
+        """Take the first network number that no other test uses."""
         for number in range(100):
             self.name, self.prefix = f"haop-test{number}", f"10.77.{number}"
             if not subprocess.run(("ip", "netns", "add", self.name), check=False, capture_output=True).returncode:
@@ -34,12 +34,12 @@ class Network:
         run(("ip", "-n", self.name, "link", "set", port, "master", "switch", "up"))
 
     def unplug(self, port: str) -> None:
-        """Remove it: unsent data of dead processes could keep it for minutes."""
+        """Delete the veth pair: unsent data of dead processes could keep it for minutes."""
         subprocess.run(("ip", "-n", self.name, "link", "del", port), check=False, capture_output=True)
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """This machine is connected to it while the context is open."""
+        """Create the bridge and connect this machine to it; delete it afterwards."""
         try:
             run(("ip", "-n", self.name, "link", "add", "switch", "type", "bridge"))
             run(("ip", "-n", self.name, "link", "set", "switch", "up"))
@@ -52,7 +52,7 @@ class Network:
 
 
 class Host:
-    """One host, from the outside: its name, its address, and its first process."""
+    """One simulated host: its name, its address, and its init process."""
 
     def __init__(self, number: int, network: Network, folder: Path, dockerd: Sequence[str] = ()) -> None:
         self._dockerd = dockerd
@@ -65,21 +65,21 @@ class Host:
 
     @property
     def option(self) -> str:
-        """How `haop init --host` has it."""
+        """The value for `haop init --host`."""
         return f"{self.name}=ssh://root@{self.address},{self.address}"
 
     @property
     def engine(self) -> str:
-        """Its Docker engine, past ssh."""
+        """The host's Docker socket, bypassing ssh."""
         return f"unix:///proc/{self._first}/root/run/docker.sock"
 
     @property
     def inside(self) -> tuple[str, ...]:
-        """The beginning of a command that runs on it."""
+        """The prefix that runs a command on the host."""
         return ("nsenter", f"--target={self._first}", "--mount", "--net", "--pid")
 
     def start(self) -> None:
-        """Switch it on, and wait for its Docker engine."""
+        """Boot the host, and wait for its Docker daemon."""
         self.folder.mkdir(exist_ok=True)
         argv = (
             "unshare",
@@ -102,14 +102,14 @@ class Host:
         self._first = int(wait_until(lambda: children.read_text().strip(), deadline=10, waiting_for="the namespaces"))
         self._network.plug(str(self._number), "eth0", str(self._first))
         wait_until(self._answers, deadline=60, pause=0.05, waiting_for=f"the Docker engine of {self.name}")
-        run(("ip", "neigh", "flush", "to", self.address))  # this machine remembers that nobody was there
+        run(("ip", "neigh", "flush", "to", self.address))  # the ARP cache still has the address as unreachable
 
     def _answers(self) -> bool:
         asked = subprocess.run(("docker", "-H", self.engine, "info"), check=False, capture_output=True)
         return asked.returncode == 0
 
     def power_off(self) -> None:
-        """Kill everything that runs on it, at once."""
+        """Kill all processes of the host at once."""
         if self._process:
             with suppress(ProcessLookupError):
                 os.kill(self._first, signal.SIGKILL)
@@ -118,12 +118,12 @@ class Host:
             self._process = None
 
     def run(self, *argv: str) -> None:
-        """Run a program of this machine in its network."""
+        """Run a program of this machine in the host's network namespace."""
         run(("nsenter", f"--net=/proc/{self._first}/ns/net", *argv))
 
     @contextmanager
     def far_from(self, other: "Host", delay: float) -> Iterator[None]:
-        """Packets to the other host take so many seconds longer while the context is open."""
+        """Delay packets to the other host by `delay` seconds during the block."""
         argv = ("nsenter", f"--net=/proc/{self._first}/ns/net", sys.executable, "-m", "tests.hosts.far", other.address)
         with subprocess.Popen((*argv, str(delay))) as process:
             try:
@@ -137,7 +137,7 @@ class Host:
         return "dev far" in run(("nsenter", f"--net=/proc/{self._first}/ns/net", *route)).stdout
 
     def lose_data(self) -> None:
-        """While it is off: as another machine with the same name, address and images."""
+        """Delete the containers and volumes of a powered-off host; name, address and images stay."""
         for name in ("containers", "volumes"):
             shutil.rmtree(self.folder / "docker" / name, ignore_errors=True)
 
@@ -146,22 +146,22 @@ class Host:
         return self._process is not None
 
     def renumber(self, number: int) -> None:
-        """While it is off: the same machine gets another address."""
+        """Give a powered-off host another address."""
         self.address = f"{self._network.prefix}.{number}"
 
     def add_address(self, number: int) -> None:
-        """While it is on: it sends from another address, and also answers at the former until it is switched off."""
+        """Give a running host a new source address; the old one answers until the host is powered off."""
         self.renumber(number)
         self.run("ip", "addr", "add", f"{self.address}/24", "dev", "eth0")
         self.run("ip", "route", "replace", f"{self._network.prefix}.0/24", "dev", "eth0", "src", self.address)
 
     def load(self, images: Sequence[str]) -> None:
-        """Give it images of this machine's engine."""
+        """Copy images from this machine's Docker to the host."""
         with subprocess.Popen(("docker", "save", *images), stdout=subprocess.PIPE) as saved:
             subprocess.run(("docker", "-H", self.engine, "load", "--quiet"), stdin=saved.stdout, check=True)
 
     def copy(self, other: "Host") -> None:
-        """Take over the disk of a host that is off. The layers of its images never change, so they are shared."""
+        """Copy the disk of a powered-off host. Image layers never change, so they are hard-linked."""
         shutil.copytree(other.folder, self.folder, symlinks=True, ignore=shutil.ignore_patterns("docker"))
         (self.folder / "docker").mkdir()
         for path in (other.folder / "docker").iterdir():
@@ -171,9 +171,9 @@ class Host:
 
 @contextmanager
 def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Iterator[list[Host]]:
-    """So many hosts, which have these images, and which root can reach over ssh without a question.
+    """Start `count` hosts with these images; root reaches them over ssh without a prompt.
 
-    `dockerd` is the command of another engine than this machine's.
+    `dockerd` is the command of another Docker daemon than this machine's.
     """
     folder = Path(tempfile.mkdtemp(prefix="haop-hosts-", dir="/var/tmp"))
     network = Network()
@@ -203,7 +203,7 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
         yield made
 
 
-if __name__ == "__main__":  # hosts to play with: python -m tests.hosts.lab IMAGE...
+if __name__ == "__main__":  # hosts for manual tests: python -m tests.hosts.lab IMAGE...
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     with hosts(3, sys.argv[1:]) as made:
         print(*(f"{host.option}  {host.engine}" for host in made), sep="\n", flush=True)

@@ -1,4 +1,4 @@
-"""A cluster on the lab's machines, with what an operator does to them, and clients that write wherever they can."""
+"""A cluster on the lab's machines, an operator's actions on it, and clients that write to every machine."""
 
 import itertools
 import json
@@ -35,7 +35,7 @@ def machines(count: int) -> Iterator[list[Host]]:
 
 
 class Site:
-    """Begins with a node on each of three hosts; the other machines are spare."""
+    """A cluster that starts with one node on each of three hosts; the other machines are spare."""
 
     def __init__(self, folder: Path, machines: list[Host], durability: str) -> None:
         self.machines = machines
@@ -51,7 +51,7 @@ class Site:
 
     @property
     def cluster(self) -> Cluster:
-        """As a new command sees it."""
+        """The cluster, freshly loaded from haop.toml."""
         return Cluster.of(load(self.root))
 
     @property
@@ -62,7 +62,7 @@ class Site:
         return self.hosts[self.nodes[node]]
 
     def spare(self) -> Host:
-        """A machine that haop.toml does not name, with nothing on it, at an address that nobody has had."""
+        """An empty machine that haop.toml does not name, at a new address."""
         machine = next(each for each in self.machines if each not in self.hosts.values())
         machine.power_off()
         machine.lose_data()
@@ -90,7 +90,7 @@ class Site:
         env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.+$", lambda line: f"{line[0]}x", env.read_text()))
 
     def delete(self, host: str, service: str) -> None:
-        """The container and the data of a service."""
+        """Delete the container and the volume of a service."""
         docker = ("docker", "-H", self.hosts[host].engine)
         run((*docker, "rm", "--force", f"{self.name}-{service}-1"))
         run((*docker, "volume", "rm", f"{self.name}_{service}"))
@@ -120,7 +120,7 @@ class Site:
         return " ".join(done.stderr.split())
 
     def findings(self) -> dict[str, dict[str, str]]:
-        """Those of `haop status` that change its exit code, by code."""
+        """The findings that change the exit code of `haop status`, by code."""
         found = json.loads(self.haop("status", "--json").stdout)["findings"]
         return {finding["code"]: finding for finding in found if finding["severity"] != "info"}
 
@@ -141,7 +141,7 @@ class Session:
 
 
 class Clients:
-    """One for each machine. It writes numbers whenever the server there accepts that."""
+    """One client for each machine; it inserts numbers whenever that machine's server accepts writes."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
@@ -173,7 +173,7 @@ class Clients:
         return acknowledged - {n for (n,) in self._site.sql("SELECT n FROM numbers")}
 
     def two_primaries(self) -> list[tuple[Session, Session]]:
-        """Sessions on two machines that took writes at the same time."""
+        """Split brain: pairs of sessions on two machines that committed writes at the same time."""
         return [
             (one, other)
             for one, other in itertools.combinations(self._sessions.copy(), 2)

@@ -1,4 +1,4 @@
-"""Patroni clusters of the tests, and a client that follows a cluster which moves."""
+"""Helpers for Patroni clusters, and a client that keeps writing during `haop move`."""
 
 import ipaddress
 import json
@@ -24,12 +24,13 @@ from tests.conftest import Haop
 
 @contextmanager
 def succeeded(old: Cluster, where: Path) -> Iterator[Cluster]:
-    """What `haop move` would make for that cluster: on this machine, on ports of its own; nothing runs yet.
+    """The project that `haop move` would create for the cluster: on this machine, on free ports, not started.
 
-    Its address is one that containers can reach: otherwise nothing can move back.
+    Containers can reach its address, which `haop move --back` requires.
     """
     subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
-    address = next(ipaddress.ip_network(subnet.strip()).hosts())  # the engine itself; a new one does not name it yet
+    # The bridge's gateway; a new Docker daemon does not report it yet.
+    address = next(ipaddress.ip_network(subnet.strip()).hosts())
     wishes = InitOptions(
         name=f"{old.project.spec.name}-moved",
         nodes=2,
@@ -56,17 +57,17 @@ def image(where: Path) -> str:
 
 
 def examined(haop: Haop, cluster: Cluster) -> dict[tuple[str, str | None], dict[str, str]]:
-    """What `haop doctor` finds, by code and node."""
+    """The findings of `haop doctor`, by code and node."""
     document = json.loads(haop("-C", str(cluster.project.root), "doctor", "--json").out)
     findings = (finding for check in document["checks"] for finding in check["findings"])
     return {(finding["code"], finding["node"]): finding for finding in findings}
 
 
 class Writer:
-    """Writes numbers into the table `moved`, wherever a primary is, and remembers those that were acknowledged."""
+    """Inserts numbers into the table `moved` on whichever node is primary, and records the acknowledged ones."""
 
     def __init__(self, cluster: Cluster, others: Sequence[tuple[str, int]]) -> None:
-        """Of that cluster, or of one whose servers have these addresses and ports."""
+        """`others` are the addresses and ports of more servers to try."""
         self.acknowledged: list[int] = []
         self.longest_gap = 0.0
         spec = cluster.project.spec
@@ -97,7 +98,7 @@ class Writer:
         self._thread.join()
 
     def await_more(self, count: int = 1) -> None:
-        """Until so many more writes were acknowledged."""
+        """Wait for `count` more acknowledged writes."""
         wanted = len(self.acknowledged) + count
         wait_until(lambda: len(self.acknowledged) >= wanted, deadline=120, waiting_for=f"{count} acknowledged writes")
 

@@ -1,4 +1,4 @@
-"""Backups of a Patroni cluster: the same commands; the archive is on one of its hosts."""
+"""Backups of a Patroni cluster: the commands are the same, and the archive is on one of the hosts."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""What `haop init` makes of the hosts that an operator names; nothing runs yet."""
+"""`haop init --host` parses its hosts; no server runs."""
 
 import tomllib
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.conftest import Haop, require_compose
 
 
 def test_a_docker_context_becomes_its_address(haop: Haop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The file is for every operator; a context is known on one machine."""
+    """All operators share haop.toml, but a Docker context exists on one machine only."""
     require_compose()
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     for name, address in (("far", "ssh://ops@h1"), ("plain", "tcp://h1:2376")):

@@ -11,7 +11,7 @@ from tests.hosts.support import Writer, succeeded
 
 _FOLLOWS, _CAUGHT_UP = "after .*follow", "after checkpoint; the new cluster catches up"
 _STOPPED, _PROMOTED = "after stop ", "after (Patroni promotes|promote) "
-# The point, and whether it is the move back that is killed.
+# The failure point, and whether `move --back` is the command that is killed.
 POINTS = {
     "there_following": (_FOLLOWS, False),
     "there_old_stopped": (_STOPPED, False),
@@ -21,7 +21,7 @@ POINTS = {
     "back_old_stopped": (_STOPPED, True),
     "back_promoted": (_PROMOTED, True),
 }
-# Where a random delay begins; most often while the old nodes are stopped.
+# The step at which a random delay starts; weighted towards the shutdown of the old nodes.
 _SINCE = (START, _FOLLOWS, _CAUGHT_UP, _CAUGHT_UP, _CAUGHT_UP, _STOPPED, _STOPPED, _PROMOTED)
 
 
@@ -51,7 +51,7 @@ def kill_and_complete(haop, folder, at, back, sooner=None):
                 move, last = (*where, "move", "--yes", "--back"), old
             interrupt(move, at, sooner=sooner)
             done = when_unlocked(haop, *move)
-            if sooner and back and "has not moved" in done.err:  # only the closing `up` was left
+            if sooner and back and "has not moved" in done.err:  # only the final `up` was left
                 done = when_unlocked(haop, *where, "up", "--yes")
             assert done.code == 0, done.out + done.err
             writer.await_more()

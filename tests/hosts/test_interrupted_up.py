@@ -11,9 +11,9 @@ from tests import support
 from tests.conftest import SEED, require_compose
 from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
 
-_UP_SECONDS = 20.0  # of one from nothing
+_UP_SECONDS = 20.0  # the duration of a first `up`
 
-# The point, and whether the next `up` runs in another operator's folder.
+# The failure point, and whether the next `up` runs in another operator's folder.
 POINTS = {
     "containers_created": ("after create containers", False),
     "etcd_started": ("before wait for etcd", True),
@@ -41,7 +41,7 @@ def kill_and_complete(haop, folder, at, elsewhere, sooner=None):
     root = cluster.project.root
     try:
         interrupt(("-C", root, "up", "--yes"), at, sooner=sooner)
-        if elsewhere:  # it has what `haop join` would have read
+        if elsewhere:  # the copy has the files that `haop join` would fetch
             root = shutil.copytree(root, folder / "elsewhere")
         done = when_unlocked(haop, "-C", str(root), "up", "--yes")
         assert done.code == 0, done.out + done.err

@@ -28,7 +28,7 @@ def shop():
 
 @pytest.fixture(autouse=True)
 def _logs(shop):
-    """Pytest shows them if the test has failed."""
+    """Print the logs; pytest shows them if the test fails."""
     yield
     support.print_logs(Cluster.of(shop.project))
 
@@ -37,7 +37,7 @@ def _logs(shop):
 def test_up_after_down_starts_the_last_primary_first(haop, shop):
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert haop("-C", root, "down").code == 0
-    shop.runtime.create(shop.services(), UNSEEN.step)  # as an up that was interrupted
+    shop.runtime.create(shop.services(), UNSEEN.step)  # simulates an interrupted `up`
     states = [shop.runtime.state(node).state for node in ("db1", "db2")]
     assert states == [State.STOPPED] * 2, "up --from-backup replaces nodes that are absent"
     done = haop("-C", root, "up")

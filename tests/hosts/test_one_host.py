@@ -1,4 +1,4 @@
-"""A Patroni cluster on this machine alone: what an operator does with it, and who gets in."""
+"""A Patroni cluster on one host: operator commands and access control."""
 
 import http.client
 import json
@@ -45,7 +45,7 @@ def shop() -> Iterator[Cluster]:
 
 
 def containers(cluster: Cluster) -> dict[str, str]:
-    """The containers of the cluster, and since when they run."""
+    """The cluster's containers with their start times."""
     label = f"label=com.docker.compose.project={cluster.project.spec.name}"
     listed = run(("docker", "ps", "--no-trunc", "--filter", label, "--format", "{{.ID}}")).stdout.split()
     details = json.loads(run(("docker", "inspect", *listed)).stdout)
@@ -149,7 +149,7 @@ def test_a_standby_is_cloned_again(haop: Haop, shop: Cluster) -> None:
 def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_changes(
     haop: Haop, shop: Cluster, tmp_path: Path
 ) -> None:
-    """Both change the cluster from folders of their own; the second has what git holds."""
+    """Each operator has a project folder; the second starts with only the files in git."""
     first, second = shop.project.root, tmp_path / "clone"
     second.mkdir()
     shutil.copy(first / "haop.toml", second)
@@ -171,7 +171,8 @@ def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_change
     assert done.code == 0, done.err
     refused = haop("-C", str(first), "up", "--yes")
     assert (refused.code, "was changed on another machine" in refused.err) == (2, True), refused.err
-    for text in ((second / ".env").read_text(), known):  # he takes it over, then wants the old passwords back
+    # The first operator copies the new .env, then reverts the passwords.
+    for text in ((second / ".env").read_text(), known):
         (first / ".env").write_text(text)
         done = haop("-C", str(first), "up", "--yes")
         assert done.code == 0, done.err
@@ -181,14 +182,15 @@ def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_change
 def test_a_proxy_leads_to_the_primary_and_ends_the_sessions_of_a_former_one(haop: Haop, shop: Cluster) -> None:
     root, config = str(shop.project.root), shop.project.root / "haop.toml"
     before, port = config.read_text(), support.free_ports(2)
-    config.write_text(before.replace("\n[patroni]\n", f"\n[patroni]\nproxy = {port}\n"))  # its former name
+    # The former name of [endpoint].
+    config.write_text(before.replace("\n[patroni]\n", f"\n[patroni]\nproxy = {port}\n"))
     done = haop("-C", root, "up", "--yes")
     assert done.code == 0, done.err
     place = {"host": "127.0.0.1", "port": port, "autocommit": True}
     target: dict[str, Any] = {**shop.accounts.application.parameters(), **place}
 
     def reached() -> str:
-        """The node that answers; the proxy may have to look first."""
+        """The node behind the proxy; this fails until the proxy's first health check."""
         with psycopg.connect(**target) as link:
             row = link.execute("SELECT current_setting('port'), pg_is_in_recovery()").fetchone()
         assert row
@@ -288,7 +290,7 @@ def test_a_node_that_haop_toml_no_longer_names_is_removed(haop: Haop, shop: Clus
     done = haop("-C", root, "up", "--yes", "--prune")
     assert done.code == 0, done.err
     assert len(containers(shop)) == 4
-    two = Cluster.of(load(shop.project.root))  # Patroni makes the slot again until etcd forgets its member
+    two = Cluster.of(load(shop.project.root))  # Patroni recreates the slot until its member key expires
     wait_until(lambda: not two.engine.observe().slot("db3"), deadline=60, pause=0.5, waiting_for="the end of its slot")
     config.write_text(before)
     assert haop("-C", root, "up", "--yes").code == 0
@@ -315,7 +317,7 @@ def test_a_setting_that_postgresql_rejects_changes_nothing(haop: Haop, shop: Clu
 
 
 def test_down_and_up_at_once(haop: Haop, shop: Cluster) -> None:
-    """The lock of the first command ends with etcd itself; the second belongs to the same folder."""
+    """`down` stops etcd with its lock still in it; `up` from the same folder may take that lock."""
     for command in ("down", "up"):
         done = haop("-C", str(shop.project.root), command, "--yes")
         assert done.code == 0, done.err

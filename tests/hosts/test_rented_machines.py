@@ -1,6 +1,6 @@
-"""What three rented machines need: pg_hba.conf, firewalls, init scripts, a watchdog.
+"""Production setup on three hosts: pg_hba.conf, firewalls, init scripts, a watchdog.
 
-The tests share one cluster. Its fourth machine is no host of it: there run an application and a second operator.
+The tests share one cluster. A fourth machine, outside the cluster, runs an application and a second operator.
 """
 
 import gzip
@@ -29,7 +29,7 @@ from tests.hosts.support import Writer
 # docker-py leaves a socket to the garbage collector when a host refuses the connection.
 pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"), pytest.mark.matrix_only]
 
-# Never a real one, which would reset this machine: /dev/null by another name, in each host's own mounts.
+# A real watchdog would reset this machine. This device is a /dev/null in each host's mount namespace.
 WATCHDOG = "/dev/shm/watchdog"  # noqa: S108 - see above
 SCRIPTS = {
     "1.sql": b"CREATE TABLE ran (script text, place text DEFAULT current_database()); ALTER TABLE ran OWNER TO shop;"
@@ -44,7 +44,7 @@ KNOCK = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv
 
 
 def on(machine, *argv, given=None):
-    """Run a program there; None: on this machine."""
+    """Run a program on a machine; None means this machine."""
     inside = (*machine.inside, "env", f"--chdir={Path.cwd()}") if machine else ()
     return subprocess.run((*inside, *map(str, argv)), input=given, capture_output=True, text=True, check=False)
 
@@ -87,19 +87,19 @@ class Rented:
         return f"{self.other.address.rpartition('.')[0]}.{number}"
 
     def readdress(self, number):
-        """The other machine gets a new address."""
+        """Give the fourth machine a new address."""
         self.other.run("ip", "addr", "flush", "dev", "eth0")
         self.other.run("ip", "addr", "add", f"{self.address(number)}/24", "dev", "eth0")
 
     def application(self, *options):
-        """Connect from the other machine, with nothing but what one command has brought there."""
+        """Connect from the fourth machine, with only the output of `haop dsn --script`."""
         script = succeeded(self.haop("dsn", "--script", "/run/app's/ca.crt", "--show-password", *options))
         assert str(self.root) not in script
         return on(self.other, sys.executable, "-c", CLIENT, given=succeeded(on(self.other, "sh", given=script)))
 
 
 def _images(folder):
-    """Built once on this machine: a build on each host would take minutes."""
+    """Build the images once on this machine: a build on each host would take minutes."""
     made = support.make_project(folder / "alone", runtime="hosts")
     with (made.project.root / "haop.toml").open("a") as config:
         config.write("\n[pooler]\n[monitoring]\n")
@@ -121,7 +121,7 @@ def rented():
         for host in machines:
             stand_in = f"mount -t tmpfs tmpfs /dev/shm && mknod -m 600 {WATCHDOG} c 1 3 && chown 999 {WATCHDOG}"
             succeeded(on(host, "sh", "-c", stand_in))
-        # h3 connects from another address than that of haop.toml, as a machine with a floating one does.
+        # h3's source address differs from its address in haop.toml, as with a floating IP.
         machines[2].run("ip", "addr", "add", f"{made.address(33)}/32", "dev", "eth0")
         machines[2].run("ip", "route", "replace", f"{made.address(0)}/24", "dev", "eth0", "src", made.address(33))
         made.edit("^# watchdog = .*", f'watchdog = "{WATCHDOG}"')
@@ -151,7 +151,7 @@ def test_an_application_connects_from_a_network_that_is_named_and_from_no_other(
     with rented.edited(r"^allow = \[\]", f'allow = ["{rented.address(8)}/30"]'):
         succeeded(rented.haop("up"))
         wait_until(lambda: rented.application().stdout == "42\n", deadline=30, waiting_for="the application")
-    with rented.edited(r"^allow = \[\]", ""):  # as the file of a release
+    with rented.edited(r"^allow = \[\]", ""):  # an earlier release's haop.toml lacks the key
         succeeded(rented.haop("up"))
         rented.readdress(20)
         wait_until(lambda: rented.application().stdout == "42\n", deadline=30, waiting_for="any address")
@@ -200,7 +200,7 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
         rules = re.search(r"(?ms)^# Firewall of h1, h2, h3:.*^RULES$", rented.haop("doctor").stdout)[0]
         rented.readdress(51)
         assert [port for port in (22, 2379, 2380, 5432, 8008) if not reaches(port)] == []
-        for host in (*rented.hosts, rented.hosts[0]):  # it can be pasted again
+        for host in (*rented.hosts, rented.hosts[0]):  # the rules are idempotent
             succeeded(on(None, "ssh", f"root@{host.address}", "sh -e", given=rules))
         done = rented.haop("up", "--yes")
         assert (done.returncode, "take one: haop backup" in done.stdout) == (3, True), done

@@ -1,4 +1,4 @@
-"""`haop up` over three hosts chooses the primary by the nodes' data, whatever is lost, late or paused."""
+"""`haop up` over three hosts chooses the primary by the nodes' data, also when hosts are lost, late or paused."""
 
 import shutil
 

@@ -1,4 +1,4 @@
-"""A cluster over three hosts, reached by ssh: its engines, its network and its failures are real."""
+"""A cluster over three hosts, reached by ssh, with real Docker daemons, networks and failures."""
 
 import json
 import re
@@ -126,7 +126,7 @@ def test_a_host_that_is_gone_takes_no_acknowledged_row_with_it(haop: Haop, lab: 
 
 @pytest.mark.core("three-hosts")
 def test_without_etcd_and_one_node_the_most_advanced_data_start_first(site):
-    """The standby that stopped first lacks the last writes, and the first node of haop.toml is blank."""
+    """The standby that stopped first lacks the last writes, and the first node of haop.toml has no data."""
     if site.primary == "db1":
         site.ok("switchover", "--to", "db3", "--yes")
     primary = site.primary
@@ -226,11 +226,11 @@ def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
         begun.wait()
     assert intent.read(cluster.project), "the interrupted drill is on record"
     cut_at = time.monotonic()
-    # The cut ends after a minute; on a quiet machine the node streams some ten seconds later.
+    # The fault expires after a minute; on an idle machine the node streams about ten seconds later.
     wait_until(lambda: cluster.engine.observe().streams(old), deadline=180, waiting_for=f"{old} to stream, untouched")
     assert time.monotonic() - cut_at > 5, "it had been cut off"
     up(cluster, support.Quiet())
-    support.await_health(cluster, deadline=180)  # its member of etcd joins the others in its own time
+    support.await_health(cluster, deadline=180)  # the host's etcd member rejoins later
     assert intent.read(cluster.project) is None
 
 
@@ -285,7 +285,7 @@ def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[C
     for machine in lost:
         machine.lose_data()
         machine.start()
-    up(Cluster.of(load(cluster.project.root)), support.Quiet())  # as a new command: the other remembers who was silent
+    up(Cluster.of(load(cluster.project.root)), support.Quiet())  # reload: the old object caches the unreachable hosts
     support.await_health(cluster)
     assert len(cluster.engine.observe().standbys) == 2
 

@@ -1,4 +1,4 @@
-"""Over three hosts haop tells what is the case: of commits, disks, etcd, WAL, failovers, other operators, and ssh."""
+"""Diagnostics over three hosts: blocked commits, disks, etcd, WAL, failovers, other operators, and ssh."""
 
 import json
 import shutil
@@ -33,7 +33,7 @@ from tests.hosts.support import image
 pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"), pytest.mark.matrix_only]
 
 MB = 2**20
-DISK_MB = 400  # of db1
+DISK_MB = 400  # the size of db1's disk
 DATA = layout(support.PATRONI_POSTGRES).data
 
 
@@ -72,7 +72,7 @@ def command(haop, shop):
 
 @pytest.fixture
 def docker(lab):
-    """Runs a command of Docker on the container of a service."""
+    """A function that runs a Docker command on the container of a service."""
     cluster, machines = lab
     spec, engines = cluster.project.spec, {host.name: host.engine for host in machines}
 
@@ -117,7 +117,7 @@ def etcd_sizes(cluster):
 
 
 def bloat_etcd(cluster):
-    """Returns the revision; everything before it is garbage."""
+    """Fill etcd with 24 MB of garbage, and return the revision to compact to."""
     key, value = b64encode(b"/garbage").decode(), b64encode(bytes(MB)).decode()
     for _ in range(24):
         ask_etcd(cluster, "kv/put", key=key, value=value)
@@ -171,7 +171,7 @@ def test_a_watcher_defragments_etcd(shop, docker):
         return all(int(each["dbSizeInUse"]) < 4 * MB for each in asked)
 
     wait_until(is_freed, deadline=30, pause=0.2, waiting_for="the compaction on every member")
-    docker("restart", "watch-h2")  # it looks at its start, and then every ten minutes
+    docker("restart", "watch-h2")  # the watcher checks at its start, then every ten minutes
     wait_until(lambda: max(etcd_sizes(shop)) < 4 * MB, deadline=60, pause=0.5, waiting_for="etcd's files to shrink")
 
 
@@ -309,7 +309,7 @@ def test_a_stalled_watcher_leaves_the_key_of_a_living_primary_and_a_failover_is_
     docker("unpause", watcher)
     support.await_health(shop, deadline=90)
 
-    # The watcher handles one end after the other: when it has handled this one, it has handled the first.
+    # The watcher handles exits in order: once it has handled this exit, it has also handled the first.
     docker("kill", old)
     new = await_primary(shop)
     assert deletions() == before + 1

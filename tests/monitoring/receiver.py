@@ -1,4 +1,4 @@
-"""Where a message arrives."""
+"""A webhook that records notifications and heartbeats."""
 
 import json
 import threading
@@ -33,7 +33,7 @@ class Receiver:
                 self.end_headers()
 
             def log_message(self, *_: object) -> None:
-                """Nothing: pytest would print it."""
+                """Log nothing: pytest would print it."""
 
         self._server = ThreadingHTTPServer((address, 0), Handler)
         self.url = f"json://{address}:{self._server.server_port}/"

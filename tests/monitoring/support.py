@@ -1,4 +1,4 @@
-"""A cluster on Compose whose alerts arrive at a test."""
+"""Helpers for a cluster with monitoring that sends its alerts to a test's webhook."""
 
 import json
 import shutil
@@ -28,7 +28,7 @@ from tests.support import Quiet
 
 @contextmanager
 def watched(receiver: Receiver, tables: str = "", *, runtime: str = "compose", **wishes: Any) -> Iterator[Cluster]:
-    """It runs with `[monitoring]`, and Prometheus has metrics."""
+    """A running cluster with `[monitoring]`, whose Prometheus has metrics."""
     require_compose()
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, guard=runtime == "compose", **wishes)
@@ -40,7 +40,7 @@ def watched(receiver: Receiver, tables: str = "", *, runtime: str = "compose", *
 
 
 def telling(cluster: Cluster, *urls: str) -> Cluster:
-    """The same, whose messages go to these addresses from the next `up` on."""
+    """Write NOTIFY_URLS and HEARTBEAT_URL to .env and reload the cluster; the next `up` applies them."""
     env = cluster.project.root / ".env"
     kept = [line for line in env.read_text().splitlines() if not line.startswith(("NOTIFY_URLS", "HEARTBEAT_URL"))]
     beats = f"HEARTBEAT_URL={urls[0].replace('json', 'http', 1)}"
@@ -49,19 +49,19 @@ def telling(cluster: Cluster, *urls: str) -> Cluster:
 
 
 def told_elsewhere(cluster: Cluster, *urls: str) -> None:
-    """Send its messages to other addresses from now on."""
+    """Change the notification URLs of a running cluster."""
     up(telling(cluster, *urls), Quiet(), lambda _: True)
     await_sight(cluster)
 
 
 def await_sight(cluster: Cluster) -> None:
-    """Until Prometheus gets answers from the guard; it also remembers those from before its start."""
+    """Wait for a fresh scrape of the guard: Prometheus also keeps samples from before its restart."""
     begun = time.time()
 
     def sees() -> bool:
         try:
             return bool(prometheus.ask(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
-        except HaopError:  # it is starting
+        except HaopError:  # Prometheus is starting
             return False
 
     wait_until(sees, deadline=60, pause=0.5, waiting_for="the guard's metrics in Prometheus")
@@ -69,7 +69,7 @@ def await_sight(cluster: Cluster) -> None:
 
 @contextmanager
 def prometheus_of(cluster: Cluster) -> Iterator[int]:
-    """The port of a Prometheus on this machine, as an operator may have one: it reads `guard.metrics`."""
+    """Run an operator's own Prometheus, which scrapes `guard.metrics`, and yield its port."""
     if not shutil.which("prometheus"):
         (pytest.fail if "promtool" in REQUIRED else pytest.skip)("Prometheus is not on this machine")
     port, metrics = support.free_ports(1), cluster.project.spec.guard.metrics
@@ -93,12 +93,12 @@ def prometheus_of(cluster: Cluster) -> Iterator[int]:
 
 
 def series(port: int, expression: str) -> list[dict[str, Any]]:
-    """What that Prometheus has of an expression."""
+    """The result of a PromQL query."""
     url = f"http://127.0.0.1:{port}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
     with urllib.request.urlopen(url, timeout=10) as answer:
         return list(json.load(answer)["data"]["result"])
 
 
 def from_containers() -> str:
-    """The address of this machine, as a container reaches it."""
+    """The address at which a container reaches this machine."""
     return str(psutil.net_if_addrs()["docker0"][0].address)

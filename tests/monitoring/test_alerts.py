@@ -1,4 +1,4 @@
-"""Each alert fires when it should, and none on a healthy cluster; by Prometheus' own tool."""
+"""Each alert fires when it should, and none fires on a healthy cluster; checked with promtool."""
 
 import re
 import runpy
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.quick
 
 RULES = shipped("templates") / "alerts.yml"
 ALERTS = {rule["alert"]: rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
-# A healthy hour, a sample a minute. In PromQL's tests time begins at 0.
+# A healthy cluster, one sample a minute. In promtool's tests, time begins at 0.
 HEALTHY = {
     'up{job="haop"}': "1x200", "haop_primaries": "1x200", "haop_guard_paused": "0x200",
     "haop_synchronous_standbys": "1x200", "haop_alert_test": "0x200",
@@ -40,7 +40,7 @@ HEALTHY = {
     'haop_certificate_expiry_timestamp_seconds{server="db1"}': "9e9x200",
     'haop_finding{code="checksums-off",severity="info",node="db1"}': "1x200",
 }  # fmt: skip
-# What is different, and after how many minutes the alert is there and was not yet.
+# For each alert: the series that differ from HEALTHY, and the minute by which it must fire.
 FAULTS: dict[str, tuple[dict[str, str], int]] = {
     "HaopNoPrimary": ({"haop_primaries": "1x30 0x170"}, 32),
     "HaopTwoPrimaries": ({"haop_primaries": "1x30 2x170"}, 31),
@@ -79,7 +79,7 @@ FAULTS: dict[str, tuple[dict[str, str], int]] = {
 
 
 def fired(where: Path, changes: dict[str, str], minute: int, only: str | None = None) -> set[str]:
-    """The alerts that Prometheus would show after so many minutes; all rules cost seconds, `only` one costs little."""
+    """The alerts that fire at this minute. Evaluating all rules takes seconds; `only` evaluates one."""
     tool = shutil.which("promtool")
     if not tool:
         (pytest.fail if "promtool" in REQUIRED else pytest.skip)("promtool is not on this machine")
@@ -141,7 +141,7 @@ def test_an_alert_carries_its_remedy_and_no_link(name: str) -> None:
 @pytest.mark.quick
 @pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # a plugin of Apprise imports it
 def test_the_monitor_sends_the_remedy_as_the_body(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "bcrypt", ModuleType("bcrypt"))  # only its image has it
+    monkeypatch.setitem(sys.modules, "bcrypt", ModuleType("bcrypt"))  # only the monitor's image has bcrypt
     for name, value in {"HAOP_PORT": "9090", "HAOP_NODES": "", "HAOP_CLUSTER": "shop"}.items():
         monkeypatch.setenv(name, value)
     monitor = runpy.run_path(str(shipped("compose") / "monitoring" / "monitor.py"))["tell"].__globals__

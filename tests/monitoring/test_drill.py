@@ -1,4 +1,4 @@
-"""`haop drill alert` proves that somebody is told, and says why nobody is."""
+"""`haop drill alert` proves that notifications are delivered, or explains why they are not."""
 
 import json
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ def shop(receiver: Receiver) -> Iterator[Cluster]:
 
 
 def drilled(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, Any]]:
-    """The exit code, and what the last alert has come to."""
+    """Run `haop drill alert`; return the exit code and the result of the last alert."""
     done = haop("-C", str(shop.project.root), "drill", "alert", *arguments, "--json")
     return done.code, json.loads(done.out)["alerts"][-1]
 
@@ -52,7 +52,7 @@ def test_somebody_is_told_that_there_is_no_primary_and_that_there_is_one_again(
 
 
 def test_who_is_not_told_is_named(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
-    told_elsewhere(shop, receiver.url, "json://127.0.0.1:9/")  # there nobody listens
+    told_elsewhere(shop, receiver.url, "json://127.0.0.1:9/")  # no server listens on port 9
     code, result = drilled(haop, shop, "--heartbeat")
     assert (code, result["receivers"]) == (3, {"json (address 1)": True, "json (address 2)": False}), result
     assert "json (address 2) did not accept the message" in result["reason"]

@@ -1,4 +1,4 @@
-"""What Prometheus gets from the guard of a real cluster."""
+"""The Prometheus metrics of a real cluster's guard."""
 
 import json
 import re
@@ -28,13 +28,13 @@ from tests.monitoring.test_alerts import ALERTS
 from tests.pooler.support import pooler_table
 from tests.support import Quiet
 
-# Of a drill's report, what the metrics show: a real drill on a busy machine need not have the same each time.
+# The fields of a drill report that become metrics. A real drill's values would vary on a busy machine.
 REPORT = {"verdict": "passed", "write_recovery_seconds": 0.25, "lost_writes": 0}
 
 
 @contextmanager
 def eventful(runtime: str, major: int) -> Iterator[Cluster]:
-    """A cluster to which everything has happened."""
+    """A cluster with a backup, a drill report and a failover, so that every metric has a value."""
     more = f'times = ["03:00"]\n{pooler_table(runtime)}'
     with archived(runtime, postgres=require(major, runtime), durability="sync", guard=True, more=more) as cluster:
         config = cluster.project.root / "haop.toml"
@@ -53,7 +53,7 @@ def eventful(runtime: str, major: int) -> Iterator[Cluster]:
 
 
 def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
-    """All series by the name of their metric, as a rule names it."""
+    """All series by metric name, as the alert rules spell it."""
     url = f"http://127.0.0.1:{cluster.project.spec.guard.metrics}/metrics"
     with urllib.request.urlopen(url, timeout=10) as answer:
         families = text_string_to_metric_families(answer.read().decode())
@@ -83,11 +83,11 @@ def every_metric_has_a_series(shop: Cluster) -> None:
     found: dict[str, list[tuple[dict[str, str], float]]] = {}
 
     def missing() -> set[str]:
-        with suppress(OSError):  # the process that answers starts after the guard, and yields to all others
+        with suppress(OSError):  # the metrics process starts after the guard, at low priority
             found.update(scraped(shop))
         return {metric.name for metric in METRICS} - found.keys() - without(shop)
 
-    # What costs more comes each minute, and the archive may just be following the new primary.
+    # Expensive metrics are refreshed once a minute, and the archive may still be switching to the new primary.
     with suppress(DeadlineExceeded):
         wait_until(lambda: not missing(), deadline=150, pause=5, waiting_for="all metrics")
     assert not missing()
@@ -98,15 +98,15 @@ def every_metric_has_a_series(shop: Cluster) -> None:
 
 
 def without(shop: Cluster) -> set[str]:
-    """What this PostgreSQL cannot have."""
+    """The metrics that this build of PostgreSQL cannot have."""
     return set() if shop.runtime.tls else {"haop_certificate_expiry_timestamp_seconds"}
 
 
 def every_expression_has_a_series(shop: Cluster) -> None:
-    """Of the alerts, the dashboard and the documentation, as a real Prometheus sees them."""
+    """Query a real Prometheus for the expressions of the alerts, the dashboard and the documentation."""
     wanted = {panel.expression for line in LINES for panel in line} | {metric.name for metric in METRICS}
     wanted |= {name for rule in ALERTS.values() for name in re.findall(r"haop_\w+", rule["expr"])}
-    # Only while there is a problem; only with [monitoring], where the drill has it.
+    # haop_finding exists only during a problem; haop_alert_test only with [monitoring], which the drill tests.
     wanted -= {"haop_finding", "haop_alert_test", *without(shop)}
     with prometheus_of(shop) as port:
 

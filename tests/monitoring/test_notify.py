@@ -1,4 +1,4 @@
-"""The guard tells somebody what happened, also if he could not be reached at first."""
+"""The guard sends notifications, and retries a receiver that was unreachable."""
 
 import io
 import logging

@@ -1,4 +1,4 @@
-"""Prometheus beside Patroni: the same alerts and the same drill, with the metrics of the watchers."""
+"""Prometheus with Patroni: the same alerts and the same alert drill, with metrics from the watchers."""
 
 import json
 import re
@@ -19,8 +19,8 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import watched
 from tests.monitoring.test_alerts import ALERTS
 
-# What no watcher knows (commands run on the machines of the operators, and certificates last for ten years), and what
-# there is after a failover only.
+# Metrics that no watcher has (commands run on the operators' machines, and certificates last for ten years), and
+# metrics that exist only after a failover.
 UNKNOWN = {
     "haop_finding",
     "haop_certificate_expiry_timestamp_seconds",

@@ -26,7 +26,7 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import from_containers, watched
 from tests.monitoring.test_alerts import ALERTS, RULES
 
-# What takes hours or gigabytes in the rules; the rest of each stays as it is.
+# Lower the thresholds that need hours or gigabytes; the rest of each rule stays unchanged.
 SOONER = {
     r"for: \w+": "for: 1s", r"> 900 and": "> 1 and",
     r"64 \* 1024 \* 1024": "1024",
@@ -62,7 +62,7 @@ def test_every_alert_reaches_a_webhook() -> None:
 
 
 def hurry(shop: Cluster) -> None:
-    """Let the rules wait for seconds instead of hours."""
+    """Reload the rules with thresholds of seconds instead of hours."""
     text, containers = RULES.read_text(), support.containers(shop).stack.containers
     for long, short in SOONER.items():
         text, count = re.subn(long, short, text, flags=re.MULTILINE)
@@ -84,17 +84,18 @@ def told(shop: Cluster) -> set[str]:
 
 @contextmanager
 def drilled(shop: Cluster) -> Iterator[None]:
-    """As `haop drill alert` provokes them."""
+    """Provoke the alerts that `haop drill alert` can provoke."""
     for each in (*alerts.PROVOCATIONS, alerts.TEST):
         with prometheus.drilled(shop, each.name), each.broken(shop):
-            record(shop.project, "test", each.name)  # the guard looks closer after each event, else only once a minute
+            # The guard refreshes expensive metrics after each event, otherwise once a minute.
+            record(shop.project, "test", each.name)
             wait_until(lambda: each.alert in told(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
     yield
 
 
 @contextmanager
 def replaced(shop: Cluster) -> Iterator[None]:
-    """A failover."""
+    """Provoke a failover."""
     wait_until(lambda: shop.engine.observe().streams(support.standby_of(shop)), deadline=90, waiting_for="the standby")
     old = support.primary_of(shop)
     shop.runtime.kill(old)
@@ -105,7 +106,7 @@ def replaced(shop: Cluster) -> Iterator[None]:
 
 @contextmanager
 def neglected(shop: Cluster) -> Iterator[None]:
-    """What an operator has done, or has not: all at once."""
+    """Provoke the alerts for an operator's mistakes and omissions, all at once."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     guard_hold.pause(shop.project, None, "a test")
     with support.connect(shop, primary, shop.accounts.application) as sleepy:
@@ -129,7 +130,7 @@ def neglected(shop: Cluster) -> Iterator[None]:
 
 @contextmanager
 def two_primaries(shop: Cluster) -> Iterator[None]:
-    """A standby that somebody has promoted by hand, while nobody watches."""
+    """Promote a standby by hand while the guard is paused."""
     others = {*ALERTS} - {"HaopTwoPrimaries"}
     wait_until(lambda: told(shop) >= others, deadline=200, pause=1, waiting_for="the others")
     signal_replay(shop, standby := support.standby_of(shop), "CONT")
@@ -138,6 +139,6 @@ def two_primaries(shop: Cluster) -> Iterator[None]:
 
 
 def signal_replay(shop: Cluster, standby: str, name: str) -> None:
-    """To the process that replays WAL: one that an operator has paused does not lag."""
+    """Signal the startup process: a replay that an operator has paused does not count as lag."""
     script = f'for i in /proc/[0-9]*; do if grep -aq "[s]tartup" $i/cmdline; then kill -{name} ${{i#/proc/}}; fi; done'
     support.containers(shop).stack.containers.execute(standby, "sh", "-c", script)

@@ -1,4 +1,4 @@
-"""The drivers of Python. tests/drivers/programs.py says what a client does."""
+"""The Python drivers. tests/drivers/programs.py describes the client protocol."""
 
 import asyncio
 import os
@@ -59,12 +59,12 @@ def django():
     from django.db import connection
 
     names = {}
-    exec(ADDRESS, names)  # noqa: S102 - as a settings module is read
+    exec(ADDRESS, names)  # noqa: S102 - the address is a Django settings module
     settings.configure(DATABASES=names["DATABASES"])
     django.setup()
 
     def attempt(token):
-        connection.close_if_unusable_or_obsolete()  # as before each request
+        connection.close_if_unusable_or_obsolete()  # Django does this before each request
         with connection.cursor() as cursor:
             cursor.execute("SELECT attempt(%s)", [token])
             return cursor.fetchone()[0]
@@ -77,5 +77,5 @@ if __name__ == "__main__":
     for line in sys.stdin:
         try:
             print("ok", attempt(line.strip()), flush=True)
-        except Exception as error:  # noqa: BLE001 - each driver has its own
+        except Exception as error:  # noqa: BLE001 - each driver has its own exceptions
             print("error", repr(error), flush=True)
