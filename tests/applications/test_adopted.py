@@ -29,7 +29,7 @@ APPLICATIONS = [
 
 
 @pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
-def test_an_adopted_application_keeps_its_writes_through_a_kill_a_hang_and_a_switchover(application, folder):
+def test_adopted_application_keeps_writes_through_kill_hang_and_switchover(application, folder):
     require_compose()
     client, acknowledged = application(), set()
     with installed(client.name, folder) as stack:

@@ -55,7 +55,7 @@ def log(cluster: Cluster) -> str:
 
 
 @pytest.mark.parametrize("segments", [0, 3])
-def test_an_archive_ahead_of_the_new_primary_follows_it_and_keeps_the_rest(shop: Cluster, segments: int) -> None:
+def test_archive_ahead_of_new_primary_follows_it_and_keeps_diverged_wal(shop: Cluster, segments: int) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     write(shop, 100 + segments, 100 + segments)
@@ -72,7 +72,7 @@ def test_an_archive_ahead_of_the_new_primary_follows_it_and_keeps_the_rest(shop:
         assert [*repository(shop).glob("abandoned/*/0*")]
 
 
-def test_a_timeline_that_was_left_at_the_end_of_a_segment(shop: Cluster) -> None:
+def test_timeline_switch_at_segment_boundary(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     received = (
         "SELECT 1 WHERE pg_last_wal_receive_lsn() - '0/0' = 0 OR (pg_last_wal_receive_lsn() - '0/0') % (2^24)::int = 0"
@@ -94,7 +94,7 @@ def test_a_timeline_that_was_left_at_the_end_of_a_segment(shop: Cluster) -> None
     assert restored(shop, Target()) == rows(shop)
 
 
-def test_what_the_primary_no_longer_has_is_a_gap_and_said(shop: Cluster) -> None:
+def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> None:
     primary = support.primary_of(shop)
     before = BackupService.of(shop).read().ranges[-1]
     shop.runtime.stop("backup")
@@ -123,7 +123,7 @@ def test_what_the_primary_no_longer_has_is_a_gap_and_said(shop: Cluster) -> None
     assert restored(shop, Target()) == rows(shop)
 
 
-def test_what_a_primary_has_lost_of_its_wal_is_kept(shop: Cluster) -> None:
+def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     """Simulates a power cut on a disk that acknowledged fsync without writing."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(standby)  # otherwise the standby has the lost WAL, and the primary refuses to start
@@ -159,7 +159,7 @@ def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster)
     await_archived(shop)
 
 
-def test_a_folder_with_other_files_stays_that_of_its_owner(runtime: str) -> None:
+def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> None:
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime)
         photos = folder / "photos"
@@ -182,7 +182,7 @@ def test_a_folder_with_other_files_stays_that_of_its_owner(runtime: str) -> None
             (made.project.root / "haop.toml").write_text(text)
 
 
-def test_a_repository_that_was_deleted_confirms_nothing_and_begins_anew(runtime: str) -> None:
+def test_deleted_repository_confirms_no_commit_and_is_reinitialised(runtime: str) -> None:
     with archived(runtime, more="times = []\nzero_loss = true") as cluster:
         write(cluster, 1, 5)
         place = repository(cluster)
@@ -203,7 +203,7 @@ def test_a_repository_that_was_deleted_confirms_nothing_and_begins_anew(runtime:
         assert restored(cluster, Target()) == {*range(1, 10)}
 
 
-def test_backups_are_taken_by_themselves_and_the_slots_of_standbys_move(runtime: str) -> None:
+def test_scheduled_backup_is_taken_and_standby_has_archive_slot(runtime: str) -> None:
     with archived(runtime, more="") as cluster:
         write(cluster, 1, 5)
         found = wait_until(
@@ -228,7 +228,7 @@ def test_backups_are_taken_by_themselves_and_the_slots_of_standbys_move(runtime:
         assert BackupService.of(cluster).read().health.restorable
 
 
-def test_changed_settings_of_the_archive_are_applied(runtime: str) -> None:
+def test_changed_archive_settings_are_applied(runtime: str) -> None:
     with archived(runtime) as cluster:
         config = cluster.project.root / "haop.toml"
         config.write_text(config.read_text().replace("times = []", "times = []\nminimum = 7"))

@@ -96,7 +96,7 @@ def a_table_in_a_sound_archive(archive):
 
 
 @pytest.mark.parametrize("damage", [a_byte, its_second_half, a_table_in_a_sound_archive])
-def test_an_older_backup_takes_the_place_of_a_damaged_parent(shared, damage):
+def test_restore_falls_back_to_older_backup_if_parent_is_corrupt(shared, damage):
     parent = take(shared, full=True)
     add_row(shared)
     child = take(shared)
@@ -112,7 +112,7 @@ def test_an_older_backup_takes_the_place_of_a_damaged_parent(shared, damage):
 
 
 @pytest.mark.parametrize("name", ["base.tar.*", "backup_manifest"])
-def test_verify_finds_a_damaged_backup_and_the_next_one_does_not_build_on_it(shared, haop, name):
+def test_verify_finds_corrupt_backup_and_next_incremental_skips_it(shared, haop, name):
     taken = take(shared, full=True)
     home = repository(shared) / "backups" / taken
     a_byte(next(home.glob(name)))
@@ -123,7 +123,7 @@ def test_verify_finds_a_damaged_backup_and_the_next_one_does_not_build_on_it(sha
     shutil.rmtree(home)
 
 
-def test_the_weekly_test_and_the_drill_pass_with_a_sound_backup_and_fail_with_a_damaged_one(shared):
+def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     service, taken = BackupService.of(shared), take(shared, full=True)
     service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
@@ -160,7 +160,7 @@ def the_file(path, _):
 
 
 @pytest.mark.parametrize("damage", [a_record, the_records_from_one_on, the_file])
-def test_damaged_wal_is_told_and_what_comes_before_it_is_offered(shared, haop, damage):
+def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop, damage):
     take(shared, full=True)
     add_row(shared)
     before = rows(shared)
@@ -183,7 +183,7 @@ def test_damaged_wal_is_told_and_what_comes_before_it_is_offered(shared, haop, d
 
 
 @pytest.mark.parametrize("zeroed", [False, True], ids=["a-byte", "its-end"])
-def test_damage_in_the_segment_that_is_being_written_is_told(shared, haop, zeroed):
+def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
     take(shared, full=True)
     add_row(shared)
     before, lsn = rows(shared), Lsn.parse(position(shared))
@@ -213,7 +213,7 @@ def test_damage_in_the_segment_that_is_being_written_is_told(shared, haop, zeroe
     assert run(haop, shared, "backup", "verify").code == 0
 
 
-def test_a_rebuild_from_damaged_wal_copies_the_primary(shared, haop):
+def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
     take(shared, full=True)
     add_row(shared)
     switch(shared)
@@ -230,7 +230,7 @@ def test_a_rebuild_from_damaged_wal_copies_the_primary(shared, haop):
 
 @pytest.mark.every_engine
 @pytest.mark.core
-def test_after_the_loss_of_all_nodes_a_damaged_backup_and_damaged_wal_are_no_dead_end(runtime, haop):
+def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take(cluster)

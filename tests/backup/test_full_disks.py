@@ -35,7 +35,7 @@ def _disks() -> None:
         pytest.skip(problem)
 
 
-def test_a_full_repository_stops_no_write_and_loses_no_backup(runtime: str) -> None:
+def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> None:
     with support.folder() as folder, small_folder(folder / "backups"):
         made = support.make_project(folder / "shop", runtime=runtime)
         with support.running(with_repository(made, folder / "backups")) as cluster:
@@ -97,7 +97,7 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
             assert (done.code, rows(Cluster.of(cluster.project))) == (3, {*range(1, 21)}), done
 
 
-def test_a_restore_that_has_no_room_is_refused_before_it_changes_anything(runtime: str, haop: Haop) -> None:
+def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, haop: Haop) -> None:
     with support.folder() as folder:
         cluster = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups")
         with small_disks(cluster, ["db1"], folder):

@@ -193,7 +193,7 @@ class History:
 @pytest.mark.core
 @pytest.mark.soak
 @pytest.mark.parametrize(("seed", "length"), SEEDS)
-def test_a_restore_gives_the_state_of_its_moment_or_says_what_is_missing(seed, length, folder, haop):
+def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
     chance = random.Random(seed)
     events = chance.choices(EVENTS, k=length)
     with ExitStack() as stack:

@@ -45,7 +45,7 @@ def programs(cluster: Cluster, name: str) -> list[psutil.Process]:
     return [each for each in found if each.info["cmdline"][0] == name and place in " ".join(each.info["cmdline"])]
 
 
-def test_a_test_restore_that_is_killed_leaves_no_stopped_program() -> None:
+def test_killed_test_restore_leaves_no_stopped_process() -> None:
     with archived("local") as cluster, ThreadPoolExecutor() as beside:
         info = repository(cluster) / "backups" / f"{take(cluster)}.info"
         *before, _, ended = info.read_text().split()

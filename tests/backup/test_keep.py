@@ -37,7 +37,7 @@ def test_only_m_is_ambiguous(keep, seconds):
 
 
 @pytest.mark.quick
-def test_doctor_names_both_readings(folder, haop):
+def test_doctor_warns_of_ambiguous_keep(folder, haop):
     cluster = with_repository(support.make_project(folder / "shop"), folder / "backups", 'keep = "6m"')
     (warning,) = warnings(haop("-C", "shop", "doctor", "--json"))
     assert warning["severity"] == "warning"
@@ -62,7 +62,7 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
 
 @pytest.mark.quick
 @pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "360s"])])
-def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
+def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
     """Runs the script's `remove` with the service's environment and an rclone stub that prints its arguments."""
     made = support.make_project(folder / "shop")
     env = made.project.root / ".env"
@@ -79,7 +79,7 @@ def test_the_offsite_copy_deletes_nothing(folder, keep, ages):
 
 
 @pytest.mark.core
-def test_nothing_is_pruned_until_the_unit_is_clear(runtime, haop):
+def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):
     with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
         root, home = str(clear.project.root), repository(clear)
         first = take(clear, full=True)

@@ -18,8 +18,8 @@ DOCS = Path(__file__).parents[2] / "docs"
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page's placeholders
 # These need a bucket. Each has its test in test_offsite.py.
 ELSEWHERE = {
-    "haop backup list --offsite": "test_any_moment_comes_back_from_a_store_that_an_intruder_has_emptied",
-    f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_a_copy_from_the_store_leaves_it_as_it_was",
+    "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
+    f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_copy_from_offsite_does_not_modify_the_store",
 }
 
 
@@ -183,7 +183,7 @@ def rebuild_a_standby(you):
     assert support.sql(you.cluster, "db2", count, database="shop") == [(7,)]
 
 
-def test_the_recipes_work(folder):
+def test_documented_backup_commands_work(folder):
     with support.running(support.make_project(folder / "shop")) as before:
         with_repository(before, folder / "backups", "times = []\naccept_same_disk = true")
         with ended_afterwards(before.project.root) as cluster:
@@ -200,7 +200,7 @@ def test_the_recipes_work(folder):
 
 
 @pytest.mark.quick
-def test_the_recipes_for_a_bucket_have_their_tests():
+def test_documented_offsite_commands_have_tests():
     tests = Path(__file__).with_name("test_offsite.py").read_text()
     assert {*ELSEWHERE} <= {*recipes("backups.md")}
     assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []

@@ -112,7 +112,7 @@ def place_of(cluster: Cluster) -> str:
 
 
 @pytest.mark.core
-def test_the_machine_is_lost_with_all_its_disks(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     begin_copying(haop, shop)
     take(shop)  # an incremental backup, so the restore also needs its parent
@@ -144,7 +144,7 @@ def lose_the_machine(haop, cluster):
 
 
 @pytest.mark.every_engine
-def test_any_moment_comes_back_from_a_store_that_an_intruder_has_emptied(shop, store, haop):
+def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop):
     where = ("-C", str(shop.project.root))
     begin_copying(haop, shop)
     early = moment()
@@ -172,7 +172,7 @@ def test_any_moment_comes_back_from_a_store_that_an_intruder_has_emptied(shop, s
     assert copied(again).copied
 
 
-def test_a_rehearsal_does_not_take_the_store_from_production(shop, store, haop):
+def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     where = ("-C", str(shop.project.root))
     begin_copying(haop, shop)
     copied(shop)
@@ -203,7 +203,7 @@ def test_a_rehearsal_does_not_take_the_store_from_production(shop, store, haop):
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
 
 
-def test_a_cluster_that_finds_another_writer_in_its_line_begins_a_new_one(shop, store, haop):
+def test_second_offsite_writer_starts_a_new_line(shop, store, haop):
     """Simulates a cloned virtual machine, which still has an earlier writer token."""
     begin_copying(haop, shop)
     copied(shop)
@@ -222,7 +222,7 @@ def test_a_cluster_that_finds_another_writer_in_its_line_begins_a_new_one(shop, 
     assert [len(line["backups"]) for line in lines] == [1, 1]
 
 
-def test_a_copy_from_the_store_leaves_it_as_it_was(shop, store, haop):
+def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
     begin_copying(haop, shop)
     copied(shop)
     assert haop("-C", str(shop.project.root), "down").code == 0
@@ -236,7 +236,7 @@ def test_a_copy_from_the_store_leaves_it_as_it_was(shop, store, haop):
         assert not (copy.project.state / "fetched").exists()
 
 
-def test_a_store_that_was_emptied_is_filled_again(shop, store, haop):
+def test_emptied_offsite_store_is_refilled(shop, store, haop):
     begin_copying(haop, shop)
     copied(shop)
     store.bucket.object_versions.delete()
@@ -250,7 +250,7 @@ def test_a_store_that_was_emptied_is_filled_again(shop, store, haop):
     assert copied(shop).copied, "also after a restart"
 
 
-def test_whatever_the_store_does_the_database_works(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:
     env = shop.project.root / ".env"
     begin_copying(haop, shop)
     store.fault = 500
@@ -267,7 +267,7 @@ def test_whatever_the_store_does_the_database_works(shop: Cluster, store: Store,
     assert (found.uncopied, found.copied is not None) == (None, True)
 
 
-def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
@@ -290,7 +290,7 @@ def test_only_what_the_archive_has_removed_leaves_the_store(shop: Cluster, store
     assert store.contents(place_of(cluster)).keys() >= before
 
 
-def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_offsite_copy_works_without_delete_permission(shop: Cluster, store: Store, haop: Haop) -> None:
     config = shop.project.root / "haop.toml"
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
@@ -305,7 +305,7 @@ def test_a_key_that_may_not_delete_still_copies(shop: Cluster, store: Store, hao
     assert store.contents(place_of(cluster)).keys() > before
 
 
-def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_truncated_offsite_upload_is_repeated(shop: Cluster, store: Store, haop: Haop) -> None:
     begin_copying(haop, shop)
     copied(shop)
     before = store.contents(place_of(shop))
@@ -319,7 +319,7 @@ def test_an_upload_that_was_cut_short_is_done_again(shop: Cluster, store: Store,
     assert len(after[whole]) > 0.9 * len(before[whole])
 
 
-def test_a_bucket_of_another_cluster_is_left_alone(shop: Cluster, store: Store, haop: Haop) -> None:
+def test_bucket_of_another_cluster_is_not_modified(shop: Cluster, store: Store, haop: Haop) -> None:
     begin_copying(haop, shop)
     copied(shop)
     before = store.contents(place_of(shop))

@@ -35,7 +35,7 @@ def fail_over(cluster: Cluster) -> None:
 
 
 @pytest.mark.core
-def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: int) -> None:
+def test_pitr_stops_exactly_at_each_kind_of_target(runtime: str, major: int) -> None:
     with archived(runtime, postgres=major) as cluster:
         wanted: list[tuple[Target, int]] = []
         write(cluster, 1, 10)
@@ -59,7 +59,7 @@ def test_each_target_has_all_rows_before_it_and_none_after(runtime: str, major: 
         assert restored(cluster, Target(time=now)) == written
 
 
-def test_a_target_just_before_a_failover_is_reached_although_postgresql_reads_ahead(runtime):
+def test_pitr_target_just_before_timeline_switch_is_reached(runtime):
     """PostgreSQL reads ahead: if the timeline ends at a segment boundary, the next page is on the new timeline."""
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -72,7 +72,7 @@ def test_a_target_just_before_a_failover_is_reached_although_postgresql_reads_ah
         assert restored(cluster, Target(lsn=lsn)) == {*range(1, 12)}
 
 
-def test_what_cannot_be_restored_is_refused_with_what_can(runtime: str) -> None:
+def test_unreachable_target_is_refused_with_the_possible_range(runtime: str) -> None:
     with archived(runtime) as cluster:
         with pytest.raises(Refused, match="no backup can be restored"):
             Recovery.of_running(cluster, Target(), Quiet())

@@ -31,7 +31,7 @@ def ask(cluster: Cluster, statement: str) -> list[tuple[object, ...]]:
     return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
 
 
-def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
+def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     before = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
     for arguments, code, said in (
@@ -51,7 +51,7 @@ def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) 
 
 
 @pytest.mark.core("local", "compose")
-def test_the_whole_cluster_goes_back_and_its_archive_goes_on(shared: Cluster, haop: Haop) -> None:
+def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0
     write(shared, 50, 60)
@@ -78,7 +78,7 @@ class Impatient(Quiet):
         return super().step(title)
 
 
-def test_who_interrupts_a_restore_is_told_which_data_are_there(shared: Cluster) -> None:
+def test_interrupted_restore_reports_which_data_are_in_place(shared: Cluster) -> None:
     restoring = Restoring(shared, plan(shared, Target(), Quiet()))
     assert restoring.interrupted == "nothing was changed"
     with pytest.raises(KeyboardInterrupt):
@@ -88,7 +88,7 @@ def test_who_interrupts_a_restore_is_told_which_data_are_there(shared: Cluster) 
     await_archived(shared)
 
 
-def test_who_went_back_too_far_can_go_forward_again(shared: Cluster, haop: Haop) -> None:
+def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Haop) -> None:
     """Also for a single table, and across a switchover. Archiving continues after each restore."""
     where = ("-C", str(shared.project.root))
 
@@ -126,7 +126,7 @@ def test_who_went_back_too_far_can_go_forward_again(shared: Cluster, haop: Haop)
     take(shared)
 
 
-def test_a_standby_is_made_from_a_backup(shared: Cluster, haop: Haop) -> None:
+def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     up(shared, Quiet())
     take(shared)
     write(shared, 3000, 3000)
@@ -143,7 +143,7 @@ def test_a_standby_is_made_from_a_backup(shared: Cluster, haop: Haop) -> None:
     )
 
 
-def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(runtime: str, haop: Haop) -> None:
+def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take(cluster)
@@ -166,7 +166,7 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(runtime: str, hao
 
 @pytest.mark.quick
 @only_local  # the message needs no servers
-def test_without_a_repository_it_says_how_to_get_one(runtime: str, haop: Haop) -> None:
+def test_backup_without_repository_explains_the_setup(runtime: str, haop: Haop) -> None:
     assert haop("init", "plain", "--runtime", runtime).code == 0
     done = haop("-C", "plain", "backup")
     assert done.code == 2

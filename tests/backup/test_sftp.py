@@ -57,7 +57,7 @@ def server(runtime, folder):
             process.terminate()
 
 
-def test_a_machine_with_the_pinned_key_is_a_store_and_one_with_another_is_not(runtime, server, folder, haop):
+def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
     with archived(runtime) as made:
         write(made, 1, 10)
         take(made)

@@ -45,7 +45,7 @@ def fail_over(cluster: Cluster, primary: str) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(_SECONDS + 600)
-def test_they_hold_back_little_for_an_hour_of_load_with_failovers(runtime: str) -> None:
+def test_archive_slots_retain_little_wal_under_load_and_failovers(runtime: str) -> None:
     chance, written, most = random.Random(SEED), list[tuple[float, int]](), dict[str, int]()
     with archived(runtime, nodes=3, durability="sync", guard=True) as cluster:
         await_watching(cluster)

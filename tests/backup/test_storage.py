@@ -21,7 +21,7 @@ def shared(runtime):
         yield cluster
 
 
-def test_backups_and_finished_segments_are_as_small_as_with_zstd(shared):
+def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
     fill = "CREATE TABLE bulk AS SELECT n, md5(n::text) FROM generate_series(1, 300000) AS n"
     support.sql(shared, support.primary_of(shared), fill, database="shop")
     take(shared)

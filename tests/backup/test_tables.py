@@ -125,7 +125,7 @@ def advice(out: str) -> str:
 
 
 @pytest.mark.core("local", "compose")
-def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Haop) -> None:
+def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "before").code == 0
     ask(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
@@ -143,7 +143,7 @@ def test_a_dropped_table_comes_back_beside_the_others(shared: Cluster, haop: Hao
     assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
 
 
-def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluster, haop: Haop) -> None:
+def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, haop: Haop) -> None:
     """Live tables stay unchanged, and a table definition cannot make haop run psql meta-commands."""
     where = ("-C", str(shared.project.root))
     ask(
@@ -180,7 +180,7 @@ def test_a_part_of_another_table_comes_back_as_a_table_of_its_own(shared: Cluste
     assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
 
 
-def test_the_applications_code_never_runs_as_the_superuser(shared: Cluster, haop: Haop) -> None:
+def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -> None:
     """Not even during planning, when PostgreSQL evaluates immutable functions."""
     login = shared.accounts.application
     with support.connect(shared, support.primary_of(shared), login) as link:
@@ -207,7 +207,7 @@ def test_the_applications_code_never_runs_as_the_superuser(shared: Cluster, haop
         assert (done.code, f".{name} has 1 rows" in done.out) == (0, True), done.err
 
 
-def test_a_table_comes_back_with_its_shape_and_all_that_it_needs(shared: Cluster, haop: Haop) -> None:
+def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, haop: Haop) -> None:
     as_application(shared, NEEDS)
     rows = "SELECT e::text FROM events AS e ORDER BY id"
     before = as_application(shared, SHAPE), as_application(shared, rows)
@@ -235,7 +235,7 @@ def test_a_table_comes_back_with_its_shape_and_all_that_it_needs(shared: Cluster
     assert as_application(shared, "SELECT twice(1), enum_range(NULL::changed)::text") == [(0, "{x,z}")]
 
 
-def test_all_that_stays_out_is_said_and_nobody_gains_a_right(shared: Cluster, haop: Haop) -> None:
+def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster, haop: Haop) -> None:
     ask(
         shared,
         """
@@ -290,7 +290,7 @@ def test_all_that_stays_out_is_said_and_nobody_gains_a_right(shared: Cluster, ha
     assert ask(shared, rights) == [(False, False)]
 
 
-def test_a_schema_of_another_database_comes_back_to_its_owner(shared: Cluster, haop: Haop) -> None:
+def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, haop: Haop) -> None:
     other, roles = "host=an other", "SELECT rolname FROM pg_roles ORDER BY 1"
     ask(shared, "CREATE ROLE clerk")
     ask(shared, f'CREATE DATABASE "{other}"')
@@ -342,7 +342,7 @@ def test_a_schema_of_another_database_comes_back_to_its_owner(shared: Cluster, h
     assert ask(shared, f"{owner} WHERE schemaname = '{new}'", other) == [(new, False, False)]
 
 
-def test_mistakes_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
+def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
     mark(shared, haop, "mistakes")
     ask(shared, "CREATE DATABASE later")
     before = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")

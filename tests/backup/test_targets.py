@@ -77,7 +77,7 @@ def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop
     assert recovery.audit("shop", "SELECT last_value FROM public.numbers", print).lines == ("500",)
 
 
-def test_a_copy_with_a_database_that_does_not_open_replaces_nothing(shared, haop):
+def test_restore_with_invalid_database_replaces_nothing(shared, haop):
     """Simulates a target inside DROP DATABASE, while other transactions commit."""
     ask(shared, "CREATE DATABASE half")
     ask(shared, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
@@ -90,7 +90,7 @@ def test_a_copy_with_a_database_that_does_not_open_replaces_nothing(shared, haop
     assert not support.by_hand(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
 
 
-def test_every_moment_of_restores_back_and_forth_can_be_restored(shared, haop):
+def test_pitr_reaches_every_timeline_after_repeated_restores(shared, haop):
     moments = []
 
     def go_on(row):
@@ -113,7 +113,7 @@ def test_every_moment_of_restores_back_and_forth_can_be_restored(shared, haop):
     assert haop("-C", str(shared.project.root), "backup", "verify").code == 0
 
 
-def test_a_record_that_is_longer_than_what_is_read_at_once_is_no_damage(shared):
+def test_very_long_wal_record_is_not_reported_as_corrupt(shared):
     take(shared)
     for row in range(250, 257):
         write(shared, row, row)
@@ -129,7 +129,7 @@ def prepared_and_committed(cluster, row):
 
 
 @only_local  # the steps need PostgreSQL's programs on this machine
-def test_the_steps_of_the_readme_restore_a_chain(shared, folder):
+def test_repository_readme_restores_an_incremental_chain(shared, folder):
     ids = [take(shared, full=True), take(shared)]
     prepared_and_committed(shared, 300)
     compressed_one = switch(shared)
@@ -158,7 +158,7 @@ def test_the_steps_of_the_readme_restore_a_chain(shared, folder):
     assert {*map(int, found.split())} == rows(shared)
 
 
-def test_a_recovery_reads_no_setting_of_today(shared):
+def test_recovery_ignores_current_settings(shared):
     prepared_and_committed(shared, 400)
     lsn, expected = Lsn.parse(position(shared)), rows(shared)
     config = shared.project.root / "haop.toml"

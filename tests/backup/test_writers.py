@@ -41,7 +41,7 @@ def second_writers(cluster):
     return [each for each in status.observe(cluster).findings if each.code == "backup-second-writer"]
 
 
-def test_a_rehearsal_does_not_take_the_repository_from_production(shop, haop):
+def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
     with second_project(shop) as rehearsal:
         done = run(haop, rehearsal, "up", "--from-backup", "--yes")
         assert (done.code, "a running cluster writes to" in done.err, "haop copy" in done.err) == (2, True, True), done
@@ -77,7 +77,7 @@ def test_a_rehearsal_does_not_take_the_repository_from_production(shop, haop):
 
 
 @pytest.mark.core("compose")
-def test_a_copy_has_the_data_of_a_moment_and_nothing_else_of_production(shop, haop):
+def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
     subscribe = "CREATE SUBSCRIPTION feed CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p WITH (connect = false)"
     support.sql(shop, support.primary_of(shop), subscribe, database="shop")
     support.sql(shop, support.primary_of(shop), "ALTER SUBSCRIPTION feed ENABLE", database="shop")

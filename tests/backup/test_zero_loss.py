@@ -38,7 +38,7 @@ def waits_for(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
-def test_what_only_the_archive_has_is_there_after_a_failover(shared: Cluster) -> None:
+def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> None:
     """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
     assert waits_for(shared) == f'ANY 1 ("{ARCHIVE}")'
@@ -62,7 +62,7 @@ def test_what_only_the_archive_has_is_there_after_a_failover(shared: Cluster) ->
 
 
 @pytest.mark.parametrize("switched", [False, True])
-def test_a_standby_that_has_as_much_as_the_archive_is_promoted(shared: Cluster, switched: bool) -> None:
+def test_standby_caught_up_with_the_archive_is_promoted(shared: Cluster, switched: bool) -> None:
     up(shared, Quiet())
     old, standby = support.primary_of(shared), support.standby_of(shared)
     write(shared, 600 + switched, 600 + switched)
@@ -101,7 +101,7 @@ def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:
     assert "zero-loss-off" not in {finding.code for finding in status.observe(shared).findings}
 
 
-def test_without_its_disk_and_the_archive_nobody_is_promoted(shared: Cluster) -> None:
+def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -> None:
     """The primary acknowledged commits after the archive had stopped."""
     up(shared, Quiet())
     old, standby = support.primary_of(shared), support.standby_of(shared)
@@ -126,7 +126,7 @@ def test_without_its_disk_and_the_archive_nobody_is_promoted(shared: Cluster) ->
     up(shared, Quiet())
 
 
-def test_an_archive_that_is_not_there_proves_nothing(shared: Cluster) -> None:
+def test_failover_is_refused_if_archived_wal_is_missing(shared: Cluster) -> None:
     """The archive's disk is lost together with the primary's."""
     up(shared, Quiet())
     old, standby = support.primary_of(shared), support.standby_of(shared)
@@ -147,7 +147,7 @@ def test_an_archive_that_is_not_there_proves_nothing(shared: Cluster) -> None:
 
 
 @pytest.mark.core
-def test_all_nodes_are_lost_and_no_acknowledged_write(runtime: str, haop: Haop) -> None:
+def test_loss_of_all_nodes_loses_no_acknowledged_write(runtime: str, haop: Haop) -> None:
     with archived(runtime, more=ZERO_LOSS) as cluster:
         take(cluster)
         assert waits_for(cluster) == f'ANY 1 ("{ARCHIVE}")'
@@ -166,7 +166,7 @@ def test_all_nodes_are_lost_and_no_acknowledged_write(runtime: str, haop: Haop) 
 
 
 @only_local  # synchronous_standby_names is the same on every runtime
-def test_commits_wait_for_a_standby_and_the_archive_or_for_who_is_left(runtime: str) -> None:
+def test_synchronous_standby_names_follow_available_standbys_and_archive(runtime: str) -> None:
     """The test passes the time to `reconcile`, so it waits for no real timeout."""
     with archived(runtime, more=ZERO_LOSS, nodes=3, durability="sync") as cluster:
         up(cluster, Quiet())

@@ -100,7 +100,7 @@ def kept(haop: Haop, project: Path, container: str, volume: str) -> None:
 
 
 @pytest.mark.core("compose")
-def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
+def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
     """POSTGRES_USER with a password file, an init script, settings in three places, a second database."""
     name, port = f"adopt17-{os.getpid()}", support.free_ports(3)
     (folder / "password").write_text(f"{PASSWORD}\n")
@@ -190,7 +190,7 @@ def test_a_compose_service_of_17_becomes_db1(haop: Haop, folder: Path) -> None:
         ask(*compose, "down", "--volumes")
 
 
-def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """PostgreSQL 15, killed while the data directory's files move. No server starts until `adopt` runs again."""
     name, port = f"adopt15-{os.getpid()}", support.free_ports(3)
     project = folder / "ha"
@@ -223,7 +223,7 @@ def test_an_interrupted_move_is_completed(haop: Haop, folder: Path, monkeypatch:
         kept(haop, project, name, name)
 
 
-def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> None:
+def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: Path) -> None:
     """Without POSTGRES_USER the application stays the superuser, and `haop psql` connects as that role."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)
     project, data = folder / "ha", folder / "data"
@@ -248,7 +248,7 @@ def test_a_folder_of_18_whose_owner_is_postgres(haop: Haop, folder: Path) -> Non
         assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [types.NOTE]
 
 
-def test_what_cannot_be_adopted_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:
+def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:
     name, sharer = f"adoptno-{os.getpid()}", f"adoptno2-{os.getpid()}"
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")
     arguments = [part for variable in variables for part in ("--env", variable)]

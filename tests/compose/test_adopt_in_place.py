@@ -80,7 +80,7 @@ class Stack:
             ask("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
 
 
-def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_back(haop, folder):
+def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
     """The application connects as `postgres` to the database `postgres`; no port is published."""
     login = "PGUSER: postgres, PGPASSWORD: secret"
     with Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login).running() as stack:
@@ -138,7 +138,7 @@ def test_the_stack_works_as_before_survives_a_failover_and_gets_its_container_ba
         assert haop("adopt", "db", "--dry-run").code == 0
 
 
-def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypatch):
+def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monkeypatch):
     """The adoption is also interrupted after the old container is removed and before the endpoint starts."""
     port = support.free_ports(1)
     (folder / "Dockerfile").write_text("FROM postgres:18\nRUN touch /built-by-the-user\n")
@@ -197,7 +197,7 @@ def test_a_built_image_an_override_awkward_names_and_md5(haop, folder, monkeypat
         ask("rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-adopted-{stack.name}-ha").split())
 
 
-def test_trust_is_refused_with_the_lines_to_change(haop, folder):
+def test_trust_authentication_is_refused_with_the_lines_to_change(haop, folder):
     variables = "POSTGRES_USER: postgres, POSTGRES_HOST_AUTH_METHOD: trust"
     with Stack(folder, 15, variables, "PGUSER: postgres, PGPASSWORD: secret").running() as stack:
         refused = stack.adopt(haop)

@@ -37,7 +37,7 @@ def test_nodes_and_pooler_are_healthy(shop):
     assert support.sql(shop, "db2", "SELECT count(*) FROM ran", database="shop") == [(3,)]
 
 
-def test_a_former_primary_is_rewound_and_its_own_wal_is_kept(shop, haop):
+def test_former_primary_is_rewound_and_its_diverged_wal_is_kept(shop, haop):
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
     support.sql(shop, old, "CREATE TABLE lost AS SELECT generate_series(1, 10000)")

@@ -61,13 +61,13 @@ def refused_apart(where: Path, *arguments: str, says: tuple[str, ...], **more: A
 
 
 @pytest.mark.parametrize("command", ["up", "status", "down"])
-def test_no_engine(shop: Cluster, folder: Path, command: str) -> None:
+def test_missing_docker_socket(shop: Cluster, folder: Path, command: str) -> None:
     nowhere = {**os.environ, "DOCKER_HOST": "unix:///nonexistent.sock"}
     says = ("Docker does not answer at", "/nonexistent.sock", "start Docker")
     refused_apart(folder, "-C", "shop", command, says=says, env=nowhere)
 
 
-def test_an_engine_that_refuses_connections(shop: Cluster, folder: Path) -> None:
+def test_docker_refuses_connections(shop: Cluster, folder: Path) -> None:
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(folder / "dead.sock"))
         environment = {**os.environ, "DOCKER_HOST": f"unix://{folder}/dead.sock"}
@@ -75,14 +75,14 @@ def test_an_engine_that_refuses_connections(shop: Cluster, folder: Path) -> None
         refused_apart(folder, "-C", "shop", "up", says=says, env=environment)
 
 
-def test_a_context_that_is_not_there(shop: Cluster, folder: Path) -> None:
+def test_unknown_docker_context(shop: Cluster, folder: Path) -> None:
     environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
     says = ("there is no Docker context 'nowhere'", "docker context ls")
     refused_apart(folder, "-C", "shop", "up", says=says, env={**environment, "DOCKER_CONTEXT": "nowhere"})
 
 
 @pytest.mark.core("other-user")
-def test_an_engine_that_may_not_be_asked(folder: Path, other_user: dict[str, Any]) -> None:
+def test_no_permission_on_docker_socket(folder: Path, other_user: dict[str, Any]) -> None:
     os.chown(folder, other_user["user"], other_user["group"])
     who = {**other_user, "env": {**os.environ, "HOME": str(folder)}}
     ports = str(support.free_ports(2))
@@ -120,7 +120,7 @@ def engine_of_the_past(where: Path) -> Iterator[str]:
             serving.join()
 
 
-def test_an_engine_that_is_too_old(
+def test_docker_version_too_old(
     refused: Refusals, shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with engine_of_the_past(folder / "old.sock") as address, monkeypatch.context() as patch:
@@ -134,7 +134,7 @@ def test_an_engine_that_is_too_old(
     ("echo v1.29.2", ("Docker Compose v1.29.2 is too old", "2.20 or newer")),
     (None, ("Docker Compose v2 is not installed",)),
 ], ids=["missing", "too-old", "version-1", "no-docker-command"])  # fmt: skip
-def test_compose_that_cannot_be_used(
+def test_compose_missing_or_too_old(
     *,
     refused: Refusals,
     shop: Cluster,
@@ -157,7 +157,7 @@ def test_compose_that_cannot_be_used(
 
 
 @pytest.mark.parametrize("where", ["compose", "redis"])
-def test_an_image_that_is_not_there(haop: Haop, shop: Cluster, where: str) -> None:
+def test_missing_image(haop: Haop, shop: Cluster, where: str) -> None:
     if where == "compose":
         edit(config(shop), r"^# image = .*", 'image = "nonexistent-haop-image:1"')
     else:
@@ -171,7 +171,7 @@ def test_an_image_that_is_not_there(haop: Haop, shop: Cluster, where: str) -> No
     assert nothing_was_made(shop)
 
 
-def test_a_port_that_a_process_listens_on(refused: Refusals, shop: Cluster) -> None:
+def test_port_in_use_by_a_process(refused: Refusals, shop: Cluster) -> None:
     port = shop.project.spec.nodes[1].port
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # the port may be in TIME_WAIT
@@ -192,7 +192,7 @@ def stranger(*arguments: str) -> Iterator[str]:
         stacks.docker("rm", "--force", "--volumes", name)
 
 
-def test_a_port_that_another_container_publishes(refused: Refusals, shop: Cluster) -> None:
+def test_port_in_use_by_another_container(refused: Refusals, shop: Cluster) -> None:
     port = shop.project.spec.nodes[1].port
     with stranger("--publish", f"127.0.0.1:{port}:6379") as name:
         refused("-C", "shop", "up", says=(f"port {port} of db2 is in use by the container {name}",))
@@ -200,7 +200,7 @@ def test_a_port_that_another_container_publishes(refused: Refusals, shop: Cluste
 
 
 @pytest.mark.parametrize("volume", ["db2", "cluster"])
-def test_a_volume_that_somebody_else_made(refused: Refusals, shop: Cluster, volume: str) -> None:
+def test_foreign_volume_with_the_same_name(refused: Refusals, shop: Cluster, volume: str) -> None:
     name = f"{shop.project.spec.name}_{volume}"
     stacks.docker("volume", "create", name)
     try:
@@ -274,7 +274,7 @@ def test_another_folder_with_the_same_name(refused: Refusals, folder: Path, comm
         assert support.sql(one, "db2", "SELECT answer FROM kept") == [(42,)]
 
 
-def test_a_file_in_stack_that_was_edited_by_hand_is_kept(refused: Refusals, shop: Cluster) -> None:
+def test_hand_edited_stack_file_is_kept(refused: Refusals, shop: Cluster) -> None:
     with (shop.project.stack / "compose.yaml").open("a") as file:
         file.write("# mine\n")
     for command in ("render", "up"):
@@ -294,7 +294,7 @@ def test_a_setting_that_postgres_rejects(refused: Refusals, shop: Cluster, setti
     assert nothing_was_made(shop)
 
 
-def test_a_folder_of_init_scripts_that_is_not_there(haop: Haop, shop: Cluster) -> None:
+def test_missing_init_scripts_folder(haop: Haop, shop: Cluster) -> None:
     edit(config(shop), "^# init_scripts = .*", 'init_scripts = "nowhere"')
     done = haop("-C", "shop", "up")
     assert done.code == 2, done
@@ -303,7 +303,7 @@ def test_a_folder_of_init_scripts_that_is_not_there(haop: Haop, shop: Cluster) -
     assert not (shop.project.root / "nowhere").exists()
 
 
-def test_a_password_that_the_volumes_do_not_know(haop: Haop, folder: Path) -> None:
+def test_password_in_env_does_not_match_the_volumes(haop: Haop, folder: Path) -> None:
     """As in another checkout: a new .env, old volumes, and no record of the last working password."""
     with stacks.up_and_running(folder / "shop") as cluster:
         assert haop("-C", "shop", "down").code == 0
@@ -328,7 +328,7 @@ def live(folder: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_an_image_that_is_not_there_ends_nothing_that_runs(live: Cluster, haop: Haop) -> None:
+def test_missing_image_stops_no_running_container(live: Cluster, haop: Haop) -> None:
     root = live.project.root
     edit(root / "haop.toml", r"^# image = .*", 'image = "nonexistent-haop-image:1"')
     done = haop("-C", str(root), "up", "--yes")
@@ -338,7 +338,7 @@ def test_an_image_that_is_not_there_ends_nothing_that_runs(live: Cluster, haop: 
 
 
 @pytest.mark.parametrize("which", ["both", "replication", "apps"])
-def test_a_node_that_was_disconnected_by_hand_is_named_and_mended_by_up(live: Cluster, haop: Haop, which: str) -> None:
+def test_disconnected_node_is_reported_and_reconnected_by_up(live: Cluster, haop: Haop, which: str) -> None:
     name = live.project.spec.name
     networks = {"replication": [f"{name}-replication"], "apps": [name], "both": [name, f"{name}-replication"]}[which]
     for network in networks:
@@ -357,7 +357,7 @@ def test_a_node_that_was_disconnected_by_hand_is_named_and_mended_by_up(live: Cl
         assert stacks.execute(live, "db1", f"getent hosts {known}")
 
 
-def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: Path, haop: Haop) -> None:
+def test_oom_killed_node_is_reported_and_restarted_by_up(folder: Path, haop: Haop) -> None:
     def small(made: Cluster) -> Cluster:
         edit(config(made), "^# memory = .*", 'memory = "128m"')
         return stacks.loaded(made.project.root)
@@ -379,7 +379,7 @@ def test_a_node_that_ran_out_of_memory_is_named_and_brought_back_by_up(folder: P
         assert haop("-C", "shop", "up").code == 0
 
 
-def test_a_limit_that_is_too_small_to_start_is_told_as_that(shop: Cluster, haop: Haop) -> None:
+def test_memory_limit_too_small_to_start_is_reported(shop: Cluster, haop: Haop) -> None:
     edit(config(shop), "^# memory = .*", 'memory = "8m"')
     done = haop("-C", "shop", "up")
     assert done.code == 1, done

@@ -144,7 +144,7 @@ def test_patroni_is_built_once_and_its_etcd_is_never_downgraded(builder):
     run(*haop, "down", "--volumes", "--yes")
 
 
-def test_a_base_without_a_python_for_patroni_is_refused_before_the_build(builder):
+def test_base_image_without_python_for_patroni_is_refused_before_build(builder):
     folder, run = builder
     (folder / "old").mkdir()
     release = "RUN printf 'ID=debian\\nVERSION_ID=11\\n' >/etc/os-release && ! command -v python3"
@@ -155,7 +155,7 @@ def test_a_base_without_a_python_for_patroni_is_refused_before_the_build(builder
     assert "Python 3.11 or newer, which Debian 11 does not have" in " ".join(refusal.split())
 
 
-def test_both_endpoints_of_a_stack_have_one_build(builder):
+def test_both_endpoints_share_one_image_build(builder):
     folder, run = builder
     made = support.make_project(folder / "stack", runtime="compose", postgres=support.PATRONI_POSTGRES, endpoint=True)
     haop, before = (sys.executable, "-m", "haop", "-C", stacks.with_image(made, BASE).project.root), builds(run)

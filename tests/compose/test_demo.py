@@ -36,7 +36,7 @@ def browser(shop: Cluster) -> Browser:
     return made
 
 
-def test_it_is_built_from_what_haop_has(shop: Cluster, browser: Browser) -> None:
+def test_demo_is_built_from_the_shipped_sources(shop: Cluster, browser: Browser) -> None:
     health = browser.get("/api/health/").json
     assert (health["status"], health["redis"]) == ("healthy", "connected")
     assert {server["name"] for server in health["details"]["servers"]} == {"db1", "db2"}
@@ -51,7 +51,7 @@ def test_it_is_built_from_what_haop_has(shop: Cluster, browser: Browser) -> None
 
 
 @pytest.mark.parametrize("fault", ["kill", "cut"])
-def test_no_page_fails_while_the_primary_is_replaced(shop: Cluster, browser: Browser, fault: str) -> None:
+def test_no_page_fails_during_failover(shop: Cluster, browser: Browser, fault: str) -> None:
     """The primary is killed, or partitioned so that connections neither succeed nor are refused."""
     old, new = support.primary_of(shop), support.standby_of(shop)
     assert browser.post("/api/beat/").json == {"node": old}
@@ -70,7 +70,7 @@ def test_no_page_fails_while_the_primary_is_replaced(shop: Cluster, browser: Bro
     support.await_health(shop)  # the application's health check does not require the standby to stream
 
 
-def test_a_drill_asks_for_its_pages_without_being_told(shop: Cluster, browser: Browser) -> None:
+def test_drill_requests_demo_pages_by_default(shop: Cluster, browser: Browser) -> None:
     report = DrillRun(shop, find("kill"), support.Quiet()).run()
     assert report.promoted_by == "guard"
     seen = report.application

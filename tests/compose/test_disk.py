@@ -11,7 +11,7 @@ def docker(*arguments: str) -> str:
     return subprocess.run(("docker", *arguments), check=True, capture_output=True, text=True).stdout
 
 
-def test_a_clone_that_finds_no_room_is_removed_and_the_next_up_completes(folder: Path, haop: Haop) -> None:
+def test_clone_on_full_disk_is_removed_and_next_up_completes(folder: Path, haop: Haop) -> None:
     require_compose()
     cluster = support.make_project(folder / "shop", runtime="compose", postgres=15)
     name = cluster.project.spec.name

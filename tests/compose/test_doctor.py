@@ -10,7 +10,7 @@ from tests import support
 from tests.compose import stacks
 
 
-def test_containers_that_were_made_otherwise_are_found_out(folder: Path) -> None:
+def test_doctor_finds_misconfigured_containers(folder: Path) -> None:
     made = support.make_project(folder / "shop", runtime="compose", redis=True, postgres=18)
     web = '\n[web]\nimage = "busybox"\n[web.environment]\nDATABASE_URL = "postgres://shop@db2/shop"\n'
     cluster = stacks.more_toml(made, web)

@@ -46,7 +46,7 @@ def config(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-def test_the_engine_writes_through_no_link_in_a_volume(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_write_through_docker_follows_no_symlink_in_a_volume(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Docker would follow a link as the container's root. With access to the volume's folder, haop bypasses Docker."""
     monkeypatch.setattr(ContainerFiles, "host_volume", lambda *_: None)
     containers, volume = (
@@ -82,7 +82,7 @@ def make_context(name: str, address: str) -> None:
     )
 
 
-def test_a_context_is_followed(shop: Cluster, haop: Haop, config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_docker_context_is_used(shop: Cluster, haop: Haop, config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     make_context("near", engine_address())
     make_context("gone", "unix:///nonexistent.sock")
     monkeypatch.setenv("DOCKER_CONTEXT", "near")
@@ -98,7 +98,7 @@ def test_a_context_is_followed(shop: Cluster, haop: Haop, config: Path, monkeypa
     assert "unix:///nonexistent.sock" in haop("-C", str(shop.project.root), "status").err
 
 
-def test_docker_host_goes_before_the_context(
+def test_docker_host_overrides_the_context(
     shop: Cluster, haop: Haop, config: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_context("gone", "unix:///nonexistent.sock")
@@ -108,9 +108,7 @@ def test_docker_host_goes_before_the_context(
 
 
 @pytest.mark.parametrize("address", ["ssh://db.example", "tcp://192.0.2.1:2375"])
-def test_an_engine_of_another_machine_is_refused(
-    haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch, address: str
-) -> None:
+def test_remote_docker_is_refused(haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch, address: str) -> None:
     assert haop("init", "far", "--runtime", "compose").code == 0
     monkeypatch.setenv("DOCKER_HOST", address)
     refused = haop("-C", "far", "up")
@@ -120,7 +118,7 @@ def test_an_engine_of_another_machine_is_refused(
     assert "runtime local: Docker at" in chosen.out
 
 
-def test_a_container_that_ends_at_any_moment_is_looked_at_and_held_back(folder: Path) -> None:
+def test_exiting_container_can_be_inspected_and_updated(folder: Path) -> None:
     """While a container exits, the container runtime fails Docker's requests with many different messages."""
     require_compose()
     containers, volume = Containers(folder.name, "of this test"), f"{folder.name}_db1"
@@ -162,7 +160,7 @@ def until(over: threading.Event, act: Callable[[], object]) -> None:
         act()
 
 
-def test_a_quick_program_is_heard_to_its_first_word(
+def test_exec_output_is_complete_when_it_arrives_with_the_headers(
     shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On a busy machine the program exits before the client reads the response headers, so all arrives at once."""

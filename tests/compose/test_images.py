@@ -58,7 +58,7 @@ def test_init_scripts_have_the_functions_and_variables_of_the_official_image(sho
     ), "trust was only for the scripts"
 
 
-def test_the_log_names_the_settings_that_are_not_used(shop):
+def test_log_warns_of_ignored_image_settings(shop):
     warnings = [line.partition("haop: ")[2] for line in stacks.log(shop, "db1").splitlines() if "is not used" in line]
     assert warnings == [
         "maintenance_work_mem of the image or an init script is not used: set it under [postgres.parameters]",
@@ -67,7 +67,7 @@ def test_the_log_names_the_settings_that_are_not_used(shop):
     ]
 
 
-def test_every_node_has_the_settings_also_after_a_rewind_and_a_clone(shop, haop):
+def test_image_settings_survive_rewind_and_clone(shop, haop):
     where = ("-C", str(shop.project.root))
     assert settings(shop, "db1") == settings(shop, "db2") == SETTINGS
     support.sql(
@@ -87,7 +87,7 @@ def test_every_node_has_the_settings_also_after_a_rewind_and_a_clone(shop, haop)
     assert settings(shop, "db2") == SETTINGS
 
 
-def test_a_change_of_haop_toml_is_reloaded_and_without_it_the_images_value_applies(shop, haop):
+def test_haop_toml_overrides_image_setting_by_reload(shop, haop):
     config = shop.project.root / "haop.toml"
     before, started = config.read_text(), stacks.started(shop)
     stacks.up(shop)
@@ -111,7 +111,7 @@ def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
         assert (support.sql(shop, "db1", archiving), support.sql(copy, "db1", archiving)) == ([("false",)], [])
 
 
-def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(folder, haop):
+def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, haop):
     made = with_scripts(support.make_project(folder / "shop", runtime="compose"), {"1.sh": b""})
     home = made.project.root / "initdb.d"
     with stacks.ended(made):
@@ -131,7 +131,7 @@ def test_a_cluster_is_created_only_when_its_scripts_can_be_read_and_have_worked(
 
 
 @pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
-def test_a_new_cluster_has_any_name_for_its_database_and_owner(folder, database, owner):
+def test_database_and_owner_can_have_any_name(folder, database, owner):
     with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as made:
         stacks.rendered(made)
         named = Project(made.project.root, replace(made.project.spec, database=database, owner=owner))

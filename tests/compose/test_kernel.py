@@ -60,7 +60,7 @@ def first_process(seen: ComposeRuntime, node: str) -> int:
     return int(found["State"]["Pid"])
 
 
-def test_who_has_ended_is_fenced_at_once_and_stays_so(seen: ComposeRuntime, standby: str) -> None:
+def test_dead_node_is_fenced_at_once_and_stays_fenced(seen: ComposeRuntime, standby: str) -> None:
     assert not seen.data.fence_dead(standby)
     os.kill(first_process(seen, standby), signal.SIGKILL)
     wait_until(lambda: seen.data.fence_dead(standby), deadline=10, waiting_for="the fence")
@@ -70,7 +70,7 @@ def test_who_has_ended_is_fenced_at_once_and_stays_so(seen: ComposeRuntime, stan
     assert (found.state, found.fenced, found.intruder) == (State.STOPPED, True, None)
 
 
-def test_who_was_started_again_meanwhile_is_not_dead(
+def test_restarted_node_is_not_fenced_as_dead(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The server started before the fence marker existed. A later start would be refused."""
@@ -78,7 +78,7 @@ def test_who_was_started_again_meanwhile_is_not_dead(
     assert not seen.data.fence_dead(standby)
 
 
-def test_another_container_on_the_same_data_is_noticed(seen: ComposeRuntime, standby: str) -> None:
+def test_other_container_on_the_same_volume_prevents_fast_fencing(seen: ComposeRuntime, standby: str) -> None:
     client, volume = seen.stack.containers.client, f"{seen.stack.spec.name}_{standby}"
     image = seen.stack.containers.inspect(standby)
     assert image
@@ -96,7 +96,7 @@ def test_another_container_on_the_same_data_is_noticed(seen: ComposeRuntime, sta
         client.remove_container(made, force=True)
 
 
-def test_a_kernel_that_shows_no_containers_proves_nothing(
+def test_no_fast_fencing_if_kernel_shows_no_containers(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulates Docker in a virtual machine, whose processes the host's kernel does not show."""
@@ -106,7 +106,7 @@ def test_a_kernel_that_shows_no_containers_proves_nothing(
     assert (found.state, found.fenced) == (State.RUNNING, False)
 
 
-def test_processes_that_cannot_be_read_have_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_processes_count_as_running(monkeypatch: pytest.MonkeyPatch) -> None:
     """A mock: really exhausting the kernel's file table would break all other tests."""
 
     def refuse(*_: object, **__: object) -> None:
@@ -116,7 +116,7 @@ def test_processes_that_cannot_be_read_have_not_ended(monkeypatch: pytest.Monkey
     assert kernel.runs("any container")
 
 
-def test_a_paused_primary_is_replaced_while_dockers_kill_hangs(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_paused_primary_fails_over_while_docker_kill_hangs(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A mock: other tests need the Docker daemon."""
     old, promoted, kill = support.primary_of(shop), threading.Event(), Containers._kill
     own, ran = support.containers(shop).stack.containers.id(old), {}
@@ -141,7 +141,7 @@ def test_a_paused_primary_is_replaced_while_dockers_kill_hangs(shop: Cluster, mo
         up(shop, support.Quiet(), lambda _: True)
 
 
-def test_an_engine_that_says_it_has_ended_is_not_believed(
+def test_fence_fails_if_docker_wrongly_reports_an_exit(
     seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Mocks: Docker has lost track of a container, and the user has no permission to kill it."""
@@ -165,7 +165,7 @@ def sleeper() -> Iterator["subprocess.Popen[bytes]"]:
         process.kill()
 
 
-def test_a_stranger_with_the_id_of_a_containers_process_is_left_alone(
+def test_unrelated_process_with_reused_pid_is_not_killed(
     sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A mock: a test cannot make the kernel reuse a PID at the right moment."""
@@ -178,7 +178,7 @@ def test_a_stranger_with_the_id_of_a_containers_process_is_left_alone(
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_a_frozen_control_group_is_seen_and_killed(
+def test_frozen_cgroup_is_detected_and_killed(
     version: int, sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
 ) -> None:
     top = Path("/sys/fs/cgroup")
@@ -217,7 +217,7 @@ def test_a_frozen_control_group_is_seen_and_killed(
         ("", False),
     ],
 )
-def test_a_cpu_share_that_all_containers_have_in_common_is_seen(
+def test_cpu_share_common_to_all_containers_is_detected(
     groups: str, common: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kernel, "_groups", lambda _: groups.encode())  # a machine has only one of these cgroup layouts

@@ -145,7 +145,7 @@ def test_a_restart_of_each_container_changes_no_role(folder: Path) -> None:
         support.await_health(cluster)
 
 
-def test_compose_itself_takes_the_stack_down_and_brings_it_back(folder: Path, haop: Haop) -> None:
+def test_compose_down_and_up_keep_roles_and_data(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         keep_rows(cluster)
         fail_over(cluster, haop)
@@ -158,7 +158,7 @@ def test_compose_itself_takes_the_stack_down_and_brings_it_back(folder: Path, ha
 
 
 @pytest.mark.parametrize("new", [True, False], ids=["new", "reboot"])
-def test_up_waits_for_a_stack_that_comes_up_by_itself(folder: Path, new: bool) -> None:
+def test_up_waits_for_a_stack_that_is_already_starting(folder: Path, new: bool) -> None:
     """An operator logs in after a power cut, and types `haop up` at once."""
     with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as cluster:
         refresh(cluster)
@@ -172,7 +172,7 @@ def test_up_waits_for_a_stack_that_comes_up_by_itself(folder: Path, new: bool) -
 # --- Fencing
 
 
-def test_a_fenced_primary_refuses_until_it_is_rejoined(folder: Path, haop: Haop) -> None:
+def test_fenced_primary_refuses_to_start_until_rejoin(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         keep_rows(cluster)
         assert fail_over(cluster, haop) == "db2"
@@ -295,7 +295,7 @@ def a_check_that_is_killed_does_no_harm(cluster: Cluster) -> None:
         assert connection.execute("SELECT 1").fetchone() == (1,)
 
 
-def test_health_checks_know_the_role_and_a_standby_without_its_primary_is_not_well(folder: Path) -> None:
+def test_health_check_reports_role_and_fails_without_streaming(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         await_health(cluster, "db1", "healthy", "primary")
         await_health(cluster, "db2", "healthy", "standby, streaming")
@@ -360,7 +360,7 @@ STALE = b"echo 1 >/var/run/postgresql/.s.PGSQL.5432.lock"
     ("7.sql", b"\\! " + STALE + b"\nSELECT 1 FROM nowhere;", b"CREATE TABLE done ();"),
     ("7.sh", STALE + b"\nexit 3", b'psql -U postgres -d "$POSTGRES_DB" -c "CREATE TABLE done ()"'),
 ], ids=["sql", "sh"])  # fmt: skip
-def test_an_init_script_that_fails_is_named_and_once_corrected_up_completes(
+def test_failed_init_script_is_reported_and_up_completes_after_fix(
     folder: Path, haop: Haop, script: str, bad: bytes, good: bytes
 ) -> None:
     cluster = with_scripts(support.make_project(folder / "shop", runtime="compose"), {**SCRIPTS, script: bad})
@@ -388,14 +388,14 @@ def ends_by_itself(cluster: Cluster, node: str) -> None:
     assert stacks.inspect(cluster, node)["State"]["ExitCode"] == 143
 
 
-def test_a_node_that_waits_for_a_primary_stops_when_asked(folder: Path) -> None:
+def test_node_waiting_for_primary_stops_without_sigkill(folder: Path) -> None:
     with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as cluster:
         stacks.compose(cluster, "up", "--detach", "--no-deps", "db2")
         wait_until(lambda: "sleep 1" in commands(cluster, "db2"), deadline=60, waiting_for="db2 to wait")
         ends_by_itself(cluster, "db2")
 
 
-def test_a_node_that_clones_from_a_primary_that_hangs_stops_when_asked(folder: Path) -> None:
+def test_node_cloning_from_hung_primary_stops_without_sigkill(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         support.sql(cluster, "db1", "CREATE TABLE large AS SELECT repeat('x', 500) FROM generate_series(1, 300000)")
         stacks.docker("rm", "--force", stacks.container(cluster, "db2"))
@@ -417,7 +417,7 @@ def exists(kind: str, name: str) -> bool:
 
 
 @pytest.mark.parametrize("moment", ["creating", "initialising", "cloning"])
-def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> None:
+def test_next_up_completes_after_ctrl_c(folder: Path, moment: str) -> None:
     cluster = support.make_project(folder / "shop", runtime="compose")
     name = cluster.project.spec.name
 
@@ -446,7 +446,7 @@ def test_ctrl_c_leaves_what_the_next_up_completes(folder: Path, moment: str) -> 
         assert stacks.up(cluster).health is Health.HEALTHY
 
 
-def test_who_has_just_been_started_hears_that_it_is_to_stop(folder: Path) -> None:
+def test_stop_right_after_start_needs_no_sigkill(folder: Path) -> None:
     """PID 1 ignores signals until it installs a handler; a stop would then end in SIGKILL after two minutes."""
     with stacks.up_and_running(folder / "shop") as cluster:
         for _ in range(5):
@@ -461,7 +461,7 @@ def test_who_has_just_been_started_hears_that_it_is_to_stop(folder: Path) -> Non
 # --- Volumes and names
 
 
-def test_every_volume_has_a_name_and_is_mounted_where_the_image_wants_it(folder: Path, major: int) -> None:
+def test_volumes_are_named_and_mounted_where_the_image_expects(folder: Path, major: int) -> None:
     mount = {15: "/var/lib/postgresql/data", 18: "/var/lib/postgresql"}[major]
     with stacks.up_and_running(folder / "shop", postgres=major, redis=True) as cluster:
         name = cluster.project.spec.name
@@ -478,7 +478,7 @@ def has_arrived(cluster: Cluster, table: str) -> bool:
     return support.sql(cluster, "db2", f"SELECT to_regclass('{table}') IS NOT NULL") == [(True,)]
 
 
-def test_two_clusters_live_side_by_side(folder: Path, haop: Haop) -> None:
+def test_two_clusters_run_side_by_side(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
         assert one.project.spec.name != two.project.spec.name
         for cluster in (one, two):

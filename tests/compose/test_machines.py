@@ -37,7 +37,7 @@ def test_a_container_whose_ports_are_null_holds_no_port(shop, monkeypatch):
     assert shop.runtime.check(shop.settings()) is None
 
 
-def test_only_the_files_that_haop_mounts_get_the_selinux_label_of_containers(shop):
+def test_only_mounted_files_get_the_selinux_container_label(shop):
     root = shop.project.root
     stacks.rendered(shop)
     (root / "initdb.d").mkdir()

@@ -90,7 +90,7 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
         assert states == [State.STOPPED] * 2, "status must not say that they have no data"
 
 
-def test_a_missing_control_file_is_not_taken_for_another_cluster(folder, haop):
+def test_missing_pg_control_is_not_mistaken_for_another_cluster(folder, haop):
     with stacks.up_and_running(folder / "shop") as shop:
         shop.runtime.stop("db2")
         support.by_hand(shop, "db2", 'rm "$PGDATA/global/pg_control"')

@@ -21,7 +21,7 @@ LIFE = (
 
 
 @pytest.mark.core("other-user")
-def test_a_member_of_the_group_docker_needs_no_root(folder: Path, other_user: dict[str, Any]) -> None:
+def test_docker_group_member_needs_no_root(folder: Path, other_user: dict[str, Any]) -> None:
     """The user owns every file, and haop needs only the Docker API."""
     socket = Path(os.environ.get("DOCKER_HOST", "/var/run/docker.sock").removeprefix("unix://"))
     who = {**other_user, "extra_groups": [socket.stat().st_gid], "env": {**os.environ, "HOME": str(folder)}}

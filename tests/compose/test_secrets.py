@@ -98,7 +98,7 @@ def test_no_secret_is_shown_by_haop(shop: Cluster, haop: Haop, command: tuple[st
     assert [key for key, value in secret_values(shop).items() if value in done.out + done.err] == []
 
 
-def test_the_folder_of_secrets_is_closed(shop: Cluster) -> None:
+def test_secrets_folder_is_private(shop: Cluster) -> None:
     secrets = shop.project.state / "secrets"
     folders = [path for path in secrets.iterdir() if path.is_dir()]
     for folder in (secrets, *folders):
@@ -109,7 +109,7 @@ def test_the_folder_of_secrets_is_closed(shop: Cluster) -> None:
     assert (remembered.name, remembered.stat().st_mode & 0o777) == ("superuser_password", 0o600)
 
 
-def test_the_servers_own_copies_are_closed_and_in_memory(shop: Cluster) -> None:
+def test_secrets_in_containers_are_private_and_on_tmpfs(shop: Cluster) -> None:
     for node in stacks.nodes(shop):
         listed = stacks.execute(shop, node, "stat -c '%a %U %n' /run/haop/secrets/*").splitlines()
         assert len(listed) >= 6
@@ -122,7 +122,7 @@ def test_the_servers_own_copies_are_closed_and_in_memory(shop: Cluster) -> None:
 # --- psql, dsn
 
 
-def test_psql_within_the_container_where_the_machine_has_none(shop: Cluster, folder: Path) -> None:
+def test_psql_runs_in_container_if_host_has_none(shop: Cluster, folder: Path) -> None:
     """The host has Docker but no PostgreSQL client. No password is exposed during the session or left behind."""
     for program in ("docker", "sh"):
         (folder / program).symlink_to(str(shutil.which(program)))
@@ -158,7 +158,7 @@ def test_psql_within_the_container_where_the_machine_has_none(shop: Cluster, fol
 
 
 @pytest.mark.parametrize(("options", "standby"), [((), "f"), (("--read",), "t")], ids=["write", "read"])
-def test_dsn_from_within_the_network_connects_there(
+def test_dsn_from_network_connects_inside_the_network(
     shop: Cluster, haop: Haop, options: tuple[str, ...], standby: str
 ) -> None:
     done = haop("-C", str(shop.project.root), "dsn", "--from", "network", *options)
@@ -185,7 +185,7 @@ asyncio.run(main())
 """
 
 
-def test_asyncpg_on_a_python_that_verifies_strictly_connects(shop: Cluster, haop: Haop, folder: Path) -> None:
+def test_asyncpg_connects_with_strict_x509_verification(shop: Cluster, haop: Haop, folder: Path) -> None:
     """asyncpg rejected the certificates of early haop versions; it has its own TLS code and DSN parser."""
     with zipfile.ZipFile(wheel("asyncpg", "3.13", folder)) as archive:
         archive.extractall(folder)
@@ -260,7 +260,7 @@ def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes
 # --- An attacker with the privileges of postgres in a container
 
 
-def test_the_servers_user_puts_no_link_in_roots_way(shop: Cluster) -> None:
+def test_root_follows_no_symlink_planted_by_postgres(shop: Cluster) -> None:
     """Root writes secrets and deletes WAL kept from a rewind; a compromised server must not redirect either."""
     before = stacks.execute(shop, "db1", "cat /etc/passwd")
     planted = "ln -s /etc/passwd /run/haop/secrets/.new; ln -s /etc/passwd /run/haop/secrets/health_passfile.new"
@@ -277,7 +277,7 @@ def test_the_servers_user_puts_no_link_in_roots_way(shop: Cluster) -> None:
         stacks.execute(shop, "db1", f"rm {kept}", user="postgres")
 
 
-def test_who_has_the_password_of_redis_does_not_switch_it_off(shop: Cluster) -> None:
+def test_redis_client_cannot_disable_authentication(shop: Cluster) -> None:
     """Nor can the client disable persistence or shut Redis down."""
     port, password = shop.project.spec.sidecars["redis"].port, shop.secrets.values["REDIS_PASSWORD"]
     with redis.Redis(port=port, password=password) as client:
@@ -293,7 +293,7 @@ def test_who_has_the_password_of_redis_does_not_switch_it_off(shop: Cluster) -> 
         assert client.flushdb(), "as django-redis clears its cache"
 
 
-def test_a_client_without_tls_is_refused_where_haop_toml_asks_for_it(shop: Cluster) -> None:
+def test_client_without_tls_is_refused_with_require_tls(shop: Cluster) -> None:
     assert shop.project.spec.require_tls, "as haop init writes it for containers"
     endpoint, login = shop.runtime.endpoint(support.primary_of(shop)), shop.accounts.application
     with pytest.raises(psycopg.OperationalError, match="no encryption"):
@@ -315,7 +315,7 @@ def test_a_client_without_tls_is_refused_where_haop_toml_asks_for_it(shop: Clust
 
 
 @pytest.mark.core("compose")
-def test_containers_have_no_more_rights_than_they_need(shop: Cluster) -> None:
+def test_containers_have_minimal_capabilities(shop: Cluster) -> None:
     for service in stacks.services(shop):
         host = stacks.inspect(shop, service)["HostConfig"]
         assert host["CapDrop"] == ["ALL"]
@@ -333,7 +333,7 @@ def test_servers_do_not_run_as_root(shop: Cluster) -> None:
         assert re.search(r"CapEff:\s*0+$", stacks.execute(shop, service, "cat /proc/1/status"), re.MULTILINE)
 
 
-def test_containers_are_restarted_stopped_and_logged_as_asked_for(shop: Cluster) -> None:
+def test_restart_policy_stop_signal_and_log_rotation(shop: Cluster) -> None:
     for service in stacks.services(shop):
         found = stacks.inspect(shop, service)
         assert found["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped"
@@ -348,7 +348,7 @@ def test_containers_are_restarted_stopped_and_logged_as_asked_for(shop: Cluster)
 
 
 @pytest.mark.core("compose")
-def test_ports_are_published_on_loopback_alone(shop: Cluster) -> None:
+def test_ports_are_published_only_on_loopback(shop: Cluster) -> None:
     ports = {node.name: ("5432/tcp", node.port) for node in shop.project.spec.nodes}
     ports |= {name: ("6379/tcp", addon.port) for name, addon in shop.project.spec.sidecars.items()}
     assert "redis" in ports

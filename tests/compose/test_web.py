@@ -70,7 +70,7 @@ def add_to_env(cluster: Cluster, line: str) -> None:
 # --- Secrets in files
 
 
-def test_an_application_finds_everybody_through_files_and_no_password_is_in_its_environment(folder: Path) -> None:
+def test_application_gets_passwords_from_files_not_environment(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", with_web(), redis=True) as cluster:
         found = await_answer(cluster)
         assert found["write"] == ["db1", "read-write", None]
@@ -87,7 +87,7 @@ def test_an_application_finds_everybody_through_files_and_no_password_is_in_its_
         assert environment(cluster)["PORT"] == "8000"
 
 
-def test_an_application_without_redis_is_told_of_none(folder: Path) -> None:
+def test_application_without_redis_has_no_redis_url(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         found = await_answer(cluster)
         assert found["write"] == ["db1", "read-write", None]
@@ -115,7 +115,7 @@ def test_an_application_writes_to_the_new_primary_without_a_restart(folder: Path
 # --- Secrets in the environment
 
 
-def test_whole_urls_in_the_environment_work_and_are_named(folder: Path, haop: Haop) -> None:
+def test_secrets_in_environment_work_and_are_reported(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop", with_web('secrets = "env"'), redis=True) as cluster:
         found, own = await_answer(cluster), cluster.secrets
         assert found["write"] == ["db1", "read-write", None]
@@ -132,7 +132,7 @@ def test_whole_urls_in_the_environment_work_and_are_named(folder: Path, haop: Ha
 
 
 @pytest.mark.parametrize("password", ["p@ss/word", "100%", "a b", "naïve", "do$lar", "quo'te"])
-def test_a_password_that_a_url_cannot_hold_is_refused(folder: Path, haop: Haop, password: str) -> None:
+def test_password_invalid_in_a_url_is_refused(folder: Path, haop: Haop, password: str) -> None:
     cluster = with_web('secrets = "env"')(support.make_project(folder / "shop", runtime="compose"))
     env = cluster.project.root / ".env"
     env.write_text(env.read_text().replace(cluster.secrets.database_password, f'"{password}"'))
@@ -145,7 +145,7 @@ def test_a_password_that_a_url_cannot_hold_is_refused(folder: Path, haop: Haop, 
     assert stacks.left(cluster.project.spec.name) == []
 
 
-def test_files_hold_a_password_that_a_url_cannot(folder: Path) -> None:
+def test_password_invalid_in_a_url_works_in_files(folder: Path) -> None:
     made = with_web()(support.make_project(folder / "shop", runtime="compose"))
     env = made.project.root / ".env"
     env.write_text(env.read_text().replace(made.secrets.database_password, '"p@ss/w%rd it\'s"'))
@@ -157,7 +157,7 @@ def test_files_hold_a_password_that_a_url_cannot(folder: Path) -> None:
 # --- Custom variables and images
 
 
-def test_own_variables_take_values_from_env(folder: Path) -> None:
+def test_custom_variables_take_values_from_env(folder: Path) -> None:
     lines = ("[web.environment]", 'GREETING = "${HELLO}, world"', 'PRICE = "$$5"', "DEBUG = false")
 
     def change(made: Cluster) -> Cluster:
@@ -173,7 +173,7 @@ def test_own_variables_take_values_from_env(folder: Path) -> None:
         }
 
 
-def test_a_variable_that_env_lacks_is_refused(folder: Path, haop: Haop) -> None:
+def test_variable_missing_in_env_is_refused(folder: Path, haop: Haop) -> None:
     """Compose would substitute an empty string."""
     made = support.make_project(folder / "shop", runtime="compose")
     with (made.project.root / "haop.toml").open("a") as file:
@@ -206,7 +206,7 @@ def test_an_application_is_built_from_its_folder(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("gone", ["stop", "pause", "rm"])
-def test_an_application_that_does_not_run_is_named_and_brought_back_by_up(folder: Path, haop: Haop, gone: str) -> None:
+def test_stopped_application_is_reported_and_restarted_by_up(folder: Path, haop: Haop, gone: str) -> None:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         await_answer(cluster)
         stacks.docker(gone, *(("--force",) if gone == "rm" else ()), stacks.container(cluster, "web"))

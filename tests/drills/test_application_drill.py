@@ -42,7 +42,7 @@ def with_application(where: Path, pages: str, *, one_host: bool = False, live: s
             yield Cluster.of(load(made.project.root))
 
 
-def test_pages_of_the_kit_are_back_with_the_database(folder: Path, haop: Haop) -> None:
+def test_django_pages_recover_with_the_database(folder: Path, haop: Haop) -> None:
     with with_application(folder / "shop", 'read_page = "/"\nwrite_page = "/add"') as shop:
         done = haop("-C", "shop", "drill", "failover", "--yes")
         assert done.code == 0, done.out + done.err
@@ -61,7 +61,7 @@ def test_pages_of_the_kit_are_back_with_the_database(folder: Path, haop: Haop) -
         assert json.loads(shown.out)["application"]["writes"] == seen.writes
 
 
-def test_an_application_that_stays_behind_is_told(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unrecovered_application_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Django's own backend with one host knows only the old primary, which returns as a standby."""
     monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # the application never recovers
     with with_application(folder / "shop", 'write_page = "/save"', live="/list", one_host=True) as shop:
@@ -79,7 +79,7 @@ def test_an_application_that_stays_behind_is_told(folder: Path, monkeypatch: pyt
     ("pages", "says"),
     [('read_page = "/nowhere"', "/nowhere: HTTP 404"), ('write_page = "/raw-is-not-for-post"', "HTTP 404")],
 )
-def test_a_page_that_is_not_there_stops_the_drill_before_anything_breaks(
+def test_missing_page_stops_the_drill_before_the_fault(
     folder: Path, pages: str, says: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)

@@ -80,7 +80,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
 
 @pytest.mark.every_engine
 @pytest.mark.parametrize("name", ["restore"])
-def test_a_drill_of_the_backups_finds_the_rows_of_its_clients(runtime, name):
+def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take(cluster)
@@ -105,7 +105,7 @@ def test_every_drill_has_a_test_case_that_runs_it():
     """These tests require the verdict "passed", so a refusal fails them."""
     tests = (
         test_each_drill_loses_nothing_and_leaves_a_healthy_cluster,
-        test_a_drill_of_the_backups_finds_the_rows_of_its_clients,
+        test_restore_drill_finds_the_rows_of_its_clients,
         test_three_hosts.test_a_drill_over_hosts_loses_no_acknowledged_write,
     )
     cases = [case for test in tests for mark in test.pytestmark if mark.name == "parametrize" for case in mark.args[1]]
@@ -131,7 +131,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
     assert [event.event for event in report.events if event.event in order] == order
 
 
-def test_a_guarded_failover_has_its_phases_from_the_guard(shop: Cluster) -> None:
+def test_failover_report_has_the_guards_events(shop: Cluster) -> None:
     support.await_health(shop)  # the previous drill may end before the guard makes a standby synchronous again
     report = DrillRun(shop, find("kill"), Quiet()).run()
     told = [(event.event, event.source) for event in report.events]
@@ -142,7 +142,7 @@ def test_a_guarded_failover_has_its_phases_from_the_guard(shop: Cluster) -> None
     assert {source for event, source in told if event in by_guard} == {"guard"}
 
 
-def test_without_a_guard_haop_does_what_is_needed(folder: Path) -> None:
+def test_drills_pass_without_a_guard(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         for name in ("power-cut", "standby", "out-of-memory", "kill"):
             report = DrillRun(cluster, find(name), Quiet()).run()
@@ -153,7 +153,7 @@ def test_without_a_guard_haop_does_what_is_needed(folder: Path) -> None:
 
 
 @pytest.mark.quick
-def test_a_drill_that_does_not_exist_is_refused_by_name() -> None:
+def test_unknown_drill_is_refused_by_name() -> None:
     with pytest.raises(Refused, match="there is no drill 'kil'; did you mean 'kill'"):
         find("kil")
     with pytest.raises(BadConfiguration, match=r"objectives\.pauze: there is no drill with that name"):

@@ -45,7 +45,7 @@ def command(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, str, str]:
         (("run", "null", "--sql", "/bin/true"), "cannot read /bin/true: not valid UTF-8"),
     ],
 )
-def test_what_cannot_be_done_is_refused_before_anything_is_broken(
+def test_invalid_drill_is_refused_before_any_fault(
     haop: Haop, shop: Cluster, arguments: tuple[str, ...], says: str
 ) -> None:
     events = len([*shop.project.events()])
@@ -58,9 +58,7 @@ def test_what_cannot_be_done_is_refused_before_anything_is_broken(
 
 
 @pytest.mark.core
-def test_several_drills_leave_a_page_and_the_files_that_were_asked_for(
-    haop: Haop, shop: Cluster, tmp_path: Path
-) -> None:
+def test_drill_suite_writes_html_markdown_and_junit(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     files = [tmp_path / name for name in ("x.html", "x.md", "x.xml")]
     options = [word for file in files for word in ("--output", str(file))]
     code, out, error = command(
@@ -79,7 +77,7 @@ def test_several_drills_leave_a_page_and_the_files_that_were_asked_for(
     assert "standby db2" in shown.out
 
 
-def test_objectives_of_one_drill_are_its_own(haop: Haop, shop: Cluster) -> None:
+def test_per_drill_objectives_apply(haop: Haop, shop: Cluster) -> None:
     config = shop.project.root / "haop.toml"
     text = config.read_text()
     config.write_text(text.replace("[objectives]", '[objectives.power-cut]\nread_recovery = "1ms"\n\n[objectives]', 1))
@@ -91,9 +89,7 @@ def test_objectives_of_one_drill_are_its_own(haop: Haop, shop: Cluster) -> None:
     assert "the objective is 0.001 s" in out
 
 
-def test_statements_of_the_operator_run_with_the_rights_of_the_application(
-    haop: Haop, shop: Cluster, tmp_path: Path
-) -> None:
+def test_custom_sql_runs_as_the_applications_role(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "own.sql"
     file.write_text("SELECT 100 % 7; SELECT * FROM pg_authid")
     code, _, error = command(haop, shop, "run", "null", "--sql", str(file))
@@ -113,13 +109,13 @@ def test_statements_of_the_operator_run_with_the_rights_of_the_application(
     support.sql(shop, primary, "DROP TABLE own", database="shop")
 
 
-def test_a_load_that_is_not_reached_is_no_measurement(haop: Haop, shop: Cluster) -> None:
+def test_drill_is_inconclusive_if_load_is_not_reached(haop: Haop, shop: Cluster) -> None:
     code, out, _ = command(haop, shop, "run", "null", "--clients", "30", "--rate", "1000")
     assert code == 5
     assert "before the fault the clients wrote only " in " ".join(out.split())
 
 
-def test_a_production_cluster_needs_permission_and_its_name(haop: Haop, shop: Cluster) -> None:
+def test_drill_on_production_needs_allow_production(haop: Haop, shop: Cluster) -> None:
     config = shop.project.root / "haop.toml"
     text = config.read_text()
     config.write_text(text.replace("[cluster]", '[cluster]\nenvironment = "production"', 1))
@@ -133,7 +129,7 @@ def test_a_production_cluster_needs_permission_and_its_name(haop: Haop, shop: Cl
         config.write_text(text)
 
 
-def test_an_overdue_drill_is_a_note_that_only_strict_counts(haop: Haop, shop: Cluster) -> None:
+def test_overdue_drill_fails_status_only_with_strict(haop: Haop, shop: Cluster) -> None:
     config, status = shop.project.root / "haop.toml", ("-C", str(shop.project.root), "status")
     assert command(haop, shop, "run", "null")[0] == 0
     text = config.read_text()
@@ -148,7 +144,7 @@ def test_an_overdue_drill_is_a_note_that_only_strict_counts(haop: Haop, shop: Cl
     assert "a drill is overdue: the last one was" in told.out
 
 
-def test_a_long_transaction_is_not_lost_to_a_drill(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_drill_is_refused_during_a_long_transaction(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(preflight, "_LONGEST_TRANSACTION_SECONDS", 0.2)
     with support.connect(shop, support.primary_of(shop), shop.accounts.application) as link, link.transaction():
         link.execute("SELECT pg_sleep(0.3)")
@@ -157,7 +153,7 @@ def test_a_long_transaction_is_not_lost_to_a_drill(haop: Haop, shop: Cluster, mo
     assert f"a transaction of {shop.project.spec.owner}" in error
 
 
-def test_an_outage_that_is_too_long_ends_the_drill(haop: Haop, shop: Cluster) -> None:
+def test_max_outage_ends_the_drill(haop: Haop, shop: Cluster) -> None:
     """The drill resumes the primary before the guard would replace it."""
     code, out, error = command(haop, shop, "run", "pause", "--max-outage", "1s")
     assert code == 3, out + error

@@ -61,7 +61,7 @@ def report(shared: Cluster, begun: datetime) -> Report:
 
 
 @pytest.mark.core
-def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluster, report: Report) -> None:
+def test_synchronous_replication_is_restored_after_a_drill(shared: Cluster, report: Report) -> None:
     primary = support.primary_of(shared)
     assert support.sql(shared, primary, "SHOW synchronous_standby_names") == [
         (f'ANY 1 ("{support.standby_of(shared)}")',)
@@ -70,9 +70,7 @@ def test_a_sync_cluster_waits_for_its_standby_again_after_a_drill(shared: Cluste
 
 
 @pytest.mark.core
-def test_the_log_after_a_drill_tells_of_the_failover_and_not_of_the_drill(
-    shared: Cluster, report: Report, begun: datetime
-) -> None:
+def test_drill_clients_do_not_flood_the_server_log(shared: Cluster, report: Report, begun: datetime) -> None:
     names = [node.name for node in shared.project.spec.nodes]
     told = [line for line in shared.runtime.logs(names, since=begun) if line.level in {"error", "fatal", "panic"}]
     assert not [line for line in told if "haop_drill" in line.message], "no refused INSERT"
@@ -96,7 +94,7 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
 
 
 @only_local
-def test_a_partition_is_refused_where_there_is_no_network_and_nothing_is_changed(shared: Cluster) -> None:
+def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) -> None:
     before, events = status.observe(shared).status, list(shared.project.events())
     reports = {*shared.project.state.glob("drills/*")}
     with pytest.raises(Refused, match="the local runtime cannot cut the network of a node"):
@@ -121,7 +119,9 @@ def test_a_partition_is_refused_where_there_is_no_network_and_nothing_is_changed
      if major == MAJORS[-1] or staged[0] == "local" or staged[1] == "kill"],
     indirect=["runtime", "major"],
 )  # fmt: skip
-def test_each_fault_loses_nothing_and_redundancy_comes_back(folder: Path, runtime: str, major: int, fault: str) -> None:
+def test_each_fault_loses_no_write_and_redundancy_is_restored(
+    folder: Path, runtime: str, major: int, fault: str
+) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster, fault)
@@ -139,7 +139,7 @@ def test_each_fault_loses_nothing_and_redundancy_comes_back(folder: Path, runtim
 
 @pytest.mark.every_engine
 @pytest.mark.repeated(10)
-def test_back_and_forth_by_following_and_by_rewind(shared: Cluster, repetition: int) -> None:
+def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repetition: int) -> None:
     before = support.primary_of(shared)
     fault = ("kill", "stop")[repetition % 2]
     report = drill(shared, fault)
@@ -149,7 +149,7 @@ def test_back_and_forth_by_following_and_by_rewind(shared: Cluster, repetition: 
 
 
 @pytest.mark.every_engine
-def test_three_nodes_the_third_follows_the_new_primary(folder: Path, runtime: str) -> None:
+def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster)
@@ -178,7 +178,7 @@ class CutStream(DrillRun):
 
 
 @pytest.mark.core
-def test_acknowledged_writes_that_are_lost_are_reported_to_the_last_one(folder: Path, runtime: str) -> None:
+def test_every_lost_acknowledged_write_is_reported(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, salvage=False)
     with support.running(made) as cluster:
         cut = CutStream(cluster, find("kill"), Quiet())
@@ -192,7 +192,7 @@ def test_acknowledged_writes_that_are_lost_are_reported_to_the_last_one(folder: 
 
 
 @pytest.mark.core
-def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folder: Path, runtime: str) -> None:
+def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cut = CutStream(cluster, find("kill"), Quiet())
         report = cut.run()
@@ -206,7 +206,7 @@ def test_what_no_standby_received_is_salvaged_and_the_report_says_how_much(folde
 
 @pytest.mark.core
 @pytest.mark.parametrize(("runtime", "fault"), UNAWARE, indirect=["runtime"])
-def test_an_old_primary_that_was_not_fenced_is_found_out(
+def test_split_brain_of_unfenced_primary_is_detected(
     folder: Path, runtime: str, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the fence, the returning old primary acknowledges writes of the client that stayed connected."""
@@ -236,7 +236,7 @@ def test_an_old_primary_that_was_not_fenced_is_found_out(
 
 
 @only_local
-def test_a_write_whose_wait_for_a_standby_was_cancelled_is_not_acknowledged(folder: Path, runtime: str) -> None:
+def test_commit_with_cancelled_syncrep_wait_is_not_acknowledged(folder: Path, runtime: str) -> None:
     """PostgreSQL reports success with a warning: the row is on the primary, and perhaps on no standby."""
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
@@ -264,7 +264,7 @@ def indeterminate(ledger: Ledger) -> list[int]:
     return [write.id for log in logs for write in log if write.outcome is Outcome.INDETERMINATE and write.node]
 
 
-def test_a_drill_is_not_run_on_a_cluster_that_is_not_steady(folder: Path, runtime: str) -> None:
+def test_drill_is_refused_without_steady_state(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cluster.runtime.stop("db2")
         with pytest.raises(NoPrimary, match="drill not started: db2"):

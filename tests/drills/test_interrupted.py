@@ -163,7 +163,7 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
-def test_a_drill_that_is_told_to_end_says_how_to_heal(shop: Shop, ending: signal.Signals) -> None:
+def test_sigint_or_sigterm_during_drill_prints_heal_command(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
     content = shop.order()  # the drill undoes this fault when it exits, before any heal
     said = interrupt(shop.command("failover", "--fault", fault), f"before {_RUN}.react", number=ending)
@@ -178,9 +178,7 @@ def test_a_drill_that_is_told_to_end_says_how_to_heal(shop: Shop, ending: signal
 
 
 @pytest.mark.parametrize("fault", ["pause", "kill"])
-def test_what_begins_to_break_breaks_before_it_is_mended(
-    shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_sigint_during_fault_injection_is_deferred(shop: Shop, fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Docker completes a request even if its client has stopped waiting, so the cleanup must come after the fault."""
     cluster, content, primary = shop.cluster, shop.order(), support.primary_of(shop.cluster)
     really = getattr(cluster.runtime, fault)
@@ -206,7 +204,7 @@ def test_what_begins_to_break_breaks_before_it_is_mended(
     shop.assert_whole(content)
 
 
-def test_a_drill_that_is_interrupted_before_anything_is_broken_leaves_nothing(shop: Shop) -> None:
+def test_drill_interrupted_before_the_fault_leaves_nothing(shop: Shop) -> None:
     content, primary = shop.order(), support.primary_of(shop.cluster)
     said = interrupt(shop.command("failover"), f"before {_RUN}.warm_up", number=signal.SIGINT)
     assert "haop drill heal" not in said
@@ -239,7 +237,7 @@ def kill_drill_and_heal(shop, at, sooner=None):
 
 
 @pytest.mark.core
-def test_what_is_open_is_healed_first_and_only_after_asking(shop: Shop) -> None:
+def test_interrupted_drill_is_healed_first_and_only_after_confirmation(shop: Shop) -> None:
     content, cluster = shop.order(), shop.cluster
     old = support.primary_of(cluster)
     root = ["-C", str(cluster.project.root)]
@@ -259,9 +257,7 @@ def test_what_is_open_is_healed_first_and_only_after_asking(shop: Shop) -> None:
 
 
 @only_local  # the replication topology does not depend on the runtime
-def test_a_standby_that_was_not_told_of_the_new_primary_follows_it_once_healed(
-    folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_heal_repoints_standby_to_the_new_primary(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def killed(*_: object) -> None:
         raise KeyboardInterrupt
 

@@ -101,9 +101,7 @@ return [...document.querySelectorAll("body *")].filter((element) => element.chec
 
 @pytest.mark.parametrize("name", PAGES)
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_a_page_is_readable_for_everybody_and_asks_for_nothing(
-    browser: Any, tmp_path: Path, name: str, scheme: str
-) -> None:
+def test_html_report_is_accessible_and_self_contained(browser: Any, tmp_path: Path, name: str, scheme: str) -> None:
     file = tmp_path / "page.html"
     file.write_text(PAGES[name](), encoding="utf-8")
     browser.get_log("performance")
@@ -126,7 +124,7 @@ def test_a_page_is_readable_for_everybody_and_asks_for_nothing(
 
 
 @pytest.mark.parametrize(("name", "most"), [("passed", 2), ("suite", 4)])
-def test_a_page_fits_on_paper(browser: Any, tmp_path: Path, name: str, most: int) -> None:
+def test_html_report_fits_on_paper(browser: Any, tmp_path: Path, name: str, most: int) -> None:
     file = tmp_path / "page.html"
     file.write_text(PAGES[name](), encoding="utf-8")
     browser.get(file.as_uri())
@@ -135,14 +133,14 @@ def test_a_page_fits_on_paper(browser: Any, tmp_path: Path, name: str, most: int
 
 
 @pytest.mark.quick
-def test_an_auditor_finds_what_was_aimed_at_and_reached() -> None:
+def test_html_report_shows_rto_and_rpo_with_targets() -> None:
     text = re.sub(r"<[^>]+>", " ", PAGES["passed"]())
     assert re.search(r"Recovery time \(RTO\)\s+0\.30 s; target 5 s", text)
     assert re.search(r"Data loss \(RPO\)\s+0 of [\d,]+ acknowledged writes; target 0", text)
 
 
 @pytest.mark.quick
-def test_no_text_breaks_the_terminal() -> None:
+def test_hostile_text_is_sanitised_for_the_terminal() -> None:
     made, suite = hostile()[0], several(hostile()[0], seen()[0])
     for results in (made, suite, suite.series[0]):
         with OUT.capture() as printed:
@@ -153,7 +151,7 @@ def test_no_text_breaks_the_terminal() -> None:
 
 
 @pytest.mark.quick
-def test_no_text_makes_a_file_huge_or_breaks_it() -> None:
+def test_hostile_text_is_escaped_and_truncated_in_exports() -> None:
     sizes = {name: len(page().encode()) for name, page in PAGES.items()}
     assert max(sizes.values()) < 300 * 2**10, sizes
     assert "<script>" not in PAGES["hostile"]()

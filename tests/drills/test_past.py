@@ -112,7 +112,7 @@ def drawn(done: Report) -> str:
     return capture.get()
 
 
-def test_a_stored_report_is_the_report(shop: Cluster, haop: Haop) -> None:
+def test_stored_report_round_trips(shop: Cluster, haop: Haop) -> None:
     for kept, path in zip((report(), LOSSY), keep(shop, report(), LOSSY), strict=True):
         assert history.read(path) == kept
         assert haop("-C", "shop", "drill", "show", kept.id).out == drawn(kept)
@@ -132,7 +132,7 @@ def test_reports_of_every_version_fit_their_schema_and_are_read(example: Path) -
     assert "writes failed for" in drawn(history.read(example))
 
 
-def test_the_history_is_newest_first_and_names_what_is_damaged(shop: Cluster, haop: Haop) -> None:
+def test_history_is_newest_first_and_lists_damaged_reports(shop: Cluster, haop: Haop) -> None:
     assert haop("-C", "shop", "drill", "history").out == "no completed drills\n"
     whole, _ = keep(shop, report(), LOSSY)
     whole.with_name("cut.json").write_text(whole.read_text()[:300])
@@ -150,7 +150,7 @@ def test_the_history_is_newest_first_and_names_what_is_damaged(shop: Cluster, ha
     assert "cut.json is not a drill report" in shown.err
 
 
-def test_what_became_worse_is_told_and_can_fail_a_job(shop: Cluster, haop: Haop) -> None:
+def test_regression_is_reported_and_can_fail_a_ci_job(shop: Cluster, haop: Haop) -> None:
     slow = report(40, measured=replace(MEASURED, write_recovery_seconds=2.0))
     keep(shop, report(), report(30), slow)
     job = ("-C", "shop", "drill", "history", "--fail-on-regression")
@@ -167,7 +167,7 @@ def test_what_became_worse_is_told_and_can_fail_a_job(shop: Cluster, haop: Haop)
     assert haop(*job, "--baseline", "1999").code == 2
 
 
-def test_what_users_of_an_application_saw_is_told_and_older_reports_go_without(shop: Cluster, haop: Haop) -> None:
+def test_application_results_are_shown_and_optional_in_old_reports(shop: Cluster, haop: Haop) -> None:
     older, seen = report(), report(30, application=SEEN)
     first, last = keep(shop, older, seen)
     document = json.loads(first.read_text())
@@ -197,7 +197,7 @@ def test_the_history_fits_a_narrow_terminal() -> None:
     assert all(word in capture.get() for word in (report(30).id, LOSSY.id, "Lost", "1.8 s"))
 
 
-def test_an_id_may_be_abbreviated_as_long_as_it_is_of_one_drill(shop: Cluster, haop: Haop) -> None:
+def test_drill_id_can_be_abbreviated_if_unique(shop: Cluster, haop: Haop) -> None:
     none = haop("-C", "shop", "drill", "show", "last")
     assert (none.code, none.err.splitlines()[-1]) == (2, "hint:  haop drill failover")
     keep(shop, report(), LOSSY)
@@ -225,7 +225,7 @@ DAMAGE: list[tuple[str, Any]] = [
 ]
 
 
-def test_no_damage_to_a_report_is_fatal(shop: Cluster, haop: Haop) -> None:
+def test_damaged_report_never_crashes_history(shop: Cluster, haop: Haop) -> None:
     """Each field in turn gets a wrong value: the report is either listed as damaged or still shown."""
     (path,) = keep(shop, report())
     for key, value in DAMAGE:
@@ -242,7 +242,7 @@ def test_no_damage_to_a_report_is_fatal(shop: Cluster, haop: Haop) -> None:
     assert list(history.history(shop.project).damaged) == [path]
 
 
-def test_the_list_says_what_cannot_be_staged_here_and_why(shop: Cluster, haop: Haop) -> None:
+def test_drill_list_explains_unavailable_drills(shop: Cluster, haop: Haop) -> None:
     rows = json.loads(haop("-C", "shop", "drill", "list", "--json").out)["drills"]
     assert {row["name"] for row in rows if not row["available"]} == {
         "partition",
@@ -262,7 +262,7 @@ def test_the_list_says_what_cannot_be_staged_here_and_why(shop: Cluster, haop: H
     assert "not available: the local runtime cannot cut" in " ".join(haop("-C", "shop", "drill", "list").out.split())
 
 
-def test_several_drills_have_a_spread_a_sum_and_a_worst_verdict() -> None:
+def test_series_has_percentiles_totals_and_worst_verdict() -> None:
     unclear = report(25, verdict=Verdict(Result.INCONCLUSIVE, ("no successful read after the fault",)))
     assert series.Series(fault="kill", wanted=2, reports=(report(), unclear)).worst is Result.INCONCLUSIVE
     several = series.Series(fault="kill", wanted=3, reports=(report(), unclear, LOSSY))
@@ -273,7 +273,7 @@ def test_several_drills_have_a_spread_a_sum_and_a_worst_verdict() -> None:
     assert series.spread([float(figure) for figure in range(1, 101)]) == series.Spread(50, 95, 100)
 
 
-def test_runs_that_are_missing_are_no_success() -> None:
+def test_missing_runs_make_a_series_inconclusive() -> None:
     short = series.Series(fault="kill", wanted=3, reports=(report(),), stopped="db2 is away")
     never = series.Series(fault="pause", wanted=1, reports=())
     suite = series.Suite(series=(short, never), stopped="db2 is away")
@@ -312,7 +312,7 @@ def test_a_series_that_ends_early_shows_what_was_measured(
     assert [row["id"] for row in document["drills"]] == [report().id, LOSSY.id]
 
 
-def test_the_record_of_something_open_is_read_whatever_is_in_it(shop: Cluster) -> None:
+def test_corrupt_intent_file_is_still_read(shop: Cluster) -> None:
     for text in ("", "[]", "{}", '{"action": 1, "node": 2, "at": 3}', "\x00"):
         (shop.project.state / "open.json").write_text(text)
         assert (found := intent.read(shop.project))
@@ -320,9 +320,7 @@ def test_the_record_of_something_open_is_read_whatever_is_in_it(shop: Cluster) -
 
 
 @pytest.mark.parametrize(("seconds", "fault", "best"), [(0.5, "pause", 0.55), (10, "pause", 10.05), (10, "kill", 0.05)])
-def test_stopped_processes_are_expected_to_be_noticed_as_configured(
-    shop: Cluster, seconds: float, fault: str, best: float
-) -> None:
+def test_expected_recovery_time_includes_stopped_after(shop: Cluster, seconds: float, fault: str, best: float) -> None:
     spec = shop.project.spec
     project = replace(shop.project, spec=replace(spec, guard=replace(spec.guard, stopped_after_seconds=seconds)))
     found = expected(Cluster.of(project), find(fault), guarded=True).write_recovery_seconds

@@ -26,7 +26,7 @@ TAMPERED = """
     UPDATE haop_drill.accounts SET balance = balance + 1 WHERE id = 1"""
 
 
-def test_each_kind_of_row_is_found(folder: Path) -> None:
+def test_each_kind_of_write_anomaly_is_detected(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop")) as cluster:
         spec, accounts, ledger = cluster.project.spec, cluster.accounts, Ledger(old_primary="db1", fails_over=False)
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
@@ -58,7 +58,7 @@ def test_each_kind_of_row_is_found(folder: Path) -> None:
     assert rows["unexpected"].client is None
 
 
-def test_the_history_is_written_as_elle_reads_it(folder: Path) -> None:
+def test_history_is_exported_in_elle_format(folder: Path) -> None:
     """Each micro-operation has one value, each operation completes once, and the last line reads all lists."""
     from tests.unit.test_transactions import serial
 

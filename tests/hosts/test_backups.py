@@ -29,7 +29,7 @@ def rows(cluster: Cluster) -> set[int]:
     return {int(str(row[0])) for row in found}
 
 
-def test_the_archive_follows_a_switchover_and_a_table_comes_back(haop: Haop, shop: Cluster) -> None:
+def test_archive_follows_switchover_and_table_is_restored(haop: Haop, shop: Cluster) -> None:
     where = ("-C", str(shop.project.root))
     assert haop(*where, "switchover", "--yes").code == 0
     write(shop, 11, 20)
@@ -42,13 +42,13 @@ def test_the_archive_follows_a_switchover_and_a_table_comes_back(haop: Haop, sho
     assert restored(shop, Target()) == {*range(1, 6)}
 
 
-def test_a_drill_restores_what_the_clients_wrote(haop: Haop, shop: Cluster) -> None:
+def test_restore_drill_loses_no_write(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "drill", "restore", "--yes", "--json")
     assert done.code == 0, done.err
     assert json.loads(done.out)["lost"] == []
 
 
-def test_the_whole_cluster_goes_back_and_its_archive_goes_on(haop: Haop, shop: Cluster) -> None:
+def test_cluster_is_restored_and_archiving_continues(haop: Haop, shop: Cluster) -> None:
     where = ("-C", str(shop.project.root))
     assert haop(*where, "restore-point", "before").code == 0
     known = rows(shop)
@@ -63,7 +63,7 @@ def test_the_whole_cluster_goes_back_and_its_archive_goes_on(haop: Haop, shop: C
     assert support.by_hand(shop, node, f"ls {kept}/PG_VERSION")
 
 
-def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(haop: Haop, shop: Cluster) -> None:
+def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)
     assert haop(*where, "down", "--volumes", "--yes").code == 0
@@ -76,7 +76,7 @@ def test_a_cluster_that_lost_all_nodes_begins_with_its_backups(haop: Haop, shop:
     await_archived(shop)
 
 
-def test_only_a_repository_that_was_emptied_has_begun_anew(haop, shop):
+def test_only_an_emptied_repository_is_reported_as_reinitialised(haop, shop):
     """Patroni creates the archive's slot, so the slot does not show that there was an archive."""
     where = ("-C", str(shop.project.root))
     assert_outcome(haop(*where, "status"), shop, backup_disk(shop))

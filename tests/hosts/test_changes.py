@@ -31,7 +31,7 @@ def timeline(site):
     return site.cluster.engine.observe().primary.server.timeline
 
 
-def test_a_fourth_host_comes_and_the_one_with_the_primary_goes(site):
+def test_fourth_host_is_added_and_primarys_host_is_removed(site):
     before, primary = timeline(site), site.primary
     site.hosts["h4"], site.nodes["db4"] = site.spare(), "h4"
     site.edit()
@@ -49,7 +49,7 @@ def test_a_fourth_host_comes_and_the_one_with_the_primary_goes(site):
     assert not list((removed.folder / "docker" / "volumes").glob(f"{site.name}_*"))
 
 
-def test_a_host_that_loses_its_node_keeps_only_its_member_of_etcd(site):
+def test_host_without_node_keeps_only_its_etcd_member(site):
     node = next(node for node in site.nodes if node != site.primary)
     host = site.nodes.pop(node)
     site.edit()
@@ -88,7 +88,7 @@ def test_the_primarys_machine_gets_another_address_and_keeps_its_data(site):
     assert (marker.exists(), timeline(site)) == (True, before + 1)
 
 
-def test_a_change_that_risks_the_majority_is_refused(site):
+def test_change_that_risks_etcd_quorum_is_refused(site):
     primary, hosts = site.primary, dict(site.hosts)
     off, replaced = (host for node, host in site.nodes.items() if node != primary)
     site.hosts[replaced] = spare = site.spare()

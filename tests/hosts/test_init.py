@@ -9,7 +9,7 @@ from haop.system.programs import run
 from tests.conftest import Haop, require_compose
 
 
-def test_a_docker_context_becomes_its_address(haop: Haop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_docker_context_is_resolved_to_its_address(haop: Haop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """All operators share haop.toml, but a Docker context exists on one machine only."""
     require_compose()
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))

@@ -62,13 +62,13 @@ def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
 
 
 @pytest.mark.parametrize("step", ["set up roles", "to stream"])
-def test_up_starts_again_what_a_killed_command_stops_meanwhile(shop: Cluster, step: str) -> None:
+def test_up_restarts_a_node_that_stops_meanwhile(shop: Cluster, step: str) -> None:
     progress = support.Stopping(shop, step)
     assert up(shop, progress).health is Health.HEALTHY
     assert progress.stopped
 
 
-def test_who_was_primary_last_is_so_again_and_nothing_is_lost(shop: Cluster) -> None:
+def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:
     """`haop down` was killed: the standbys have stopped, the primary is just about to.
 
     Patroni would promote a standby that lacks the last writes.
@@ -86,9 +86,7 @@ def test_who_was_primary_last_is_so_again_and_nothing_is_lost(shop: Cluster) -> 
     assert support.primary_of(shop) == primary
 
 
-def test_a_down_of_long_ago_stops_no_primary_that_another_operator_has_started(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_stale_down_pause_does_not_restart_running_primary(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     now, primary = moment(), support.primary_of(shop)
     with monkeypatch.context() as then:
         then.setattr(guard_hold, "moment", lambda: replace(now, wall=now.wall - timedelta(days=1)))
@@ -115,7 +113,7 @@ def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
 
 
 @pytest.mark.core("patroni")
-def test_a_killed_primary_is_replaced_long_before_its_lease_ends(haop: Haop, shop: Cluster) -> None:
+def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cluster) -> None:
     """This cluster is asynchronous, and Patroni salvages no WAL. `test_catalogue.py` shows that sync loses nothing."""
     old, config = support.primary_of(shop), shop.project.root / "haop.toml"
     before = config.read_text()
@@ -139,16 +137,14 @@ def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:
     assert status.observe(shop).health is Health.HEALTHY
 
 
-def test_a_standby_is_cloned_again(haop: Haop, shop: Cluster) -> None:
+def test_standby_is_rebuilt(haop: Haop, shop: Cluster) -> None:
     standby = next(node for node in shop.engine.observe().reachable if node.server.role is Role.STANDBY)
     done = haop("-C", str(shop.project.root), "rebuild", standby.name, "--yes")
     assert done.code == 0, done.err
     support.await_health(shop)
 
 
-def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_changes(
-    haop: Haop, shop: Cluster, tmp_path: Path
-) -> None:
+def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     """Each operator has a project folder; the second starts with only the files in git."""
     first, second = shop.project.root, tmp_path / "clone"
     second.mkdir()
@@ -179,7 +175,7 @@ def test_a_second_operator_takes_over_and_the_first_does_not_undo_what_he_change
     support.await_health(shop)
 
 
-def test_a_proxy_leads_to_the_primary_and_ends_the_sessions_of_a_former_one(haop: Haop, shop: Cluster) -> None:
+def test_proxy_routes_to_primary_and_closes_sessions_on_switchover(haop: Haop, shop: Cluster) -> None:
     root, config = str(shop.project.root), shop.project.root / "haop.toml"
     before, port = config.read_text(), support.free_ports(2)
     # The former name of [endpoint].
@@ -224,7 +220,7 @@ def succeeds(act: Callable[[], object]) -> bool:
     return True
 
 
-def test_a_second_operator_is_told_who_works(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
+def test_cluster_lock_names_its_holder_to_a_second_operator(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     second = shutil.copytree(shop.project.root, tmp_path / "second")
     assert isinstance(shop.engine, PatroniEngine)
     lock = shop.engine.shared_lock("switchover")
@@ -239,7 +235,7 @@ def test_a_second_operator_is_told_who_works(haop: Haop, shop: Cluster, tmp_path
         lock.release()
 
 
-def test_doctor_finds_what_somebody_has_changed_in_patroni_and_up_sets_it_again(haop: Haop, shop: Cluster) -> None:
+def test_doctor_finds_patroni_config_drift_and_up_reverts_it(haop: Haop, shop: Cluster) -> None:
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert isinstance(shop.engine, PatroniEngine)
 
@@ -262,7 +258,7 @@ def test_doctor_finds_what_somebody_has_changed_in_patroni_and_up_sets_it_again(
 
 
 @pytest.mark.core("patroni")
-def test_who_has_no_certificate_is_refused(shop: Cluster) -> None:
+def test_etcd_and_patroni_require_a_client_certificate(shop: Cluster) -> None:
     places = shop.project.spec.places
     assert places
     ports = [places.etcd_port, places.etcd_port + 1, *(https.port_of(node) for node in shop.project.spec.nodes)]
@@ -278,7 +274,7 @@ def ask(link: http.client.HTTPSConnection) -> None:
     link.getresponse()
 
 
-def test_a_node_that_haop_toml_no_longer_names_is_removed(haop: Haop, shop: Cluster) -> None:
+def test_node_removed_from_haop_toml_is_pruned(haop: Haop, shop: Cluster) -> None:
     root = str(shop.project.root)
     if support.primary_of(shop) == "db3":
         assert haop("-C", root, "switchover", "--yes").code == 0
@@ -297,7 +293,7 @@ def test_a_node_that_haop_toml_no_longer_names_is_removed(haop: Haop, shop: Clus
     support.await_health(shop)
 
 
-def test_the_only_member_of_etcd_cannot_be_moved_while_it_runs(haop: Haop, shop: Cluster) -> None:
+def test_sole_etcd_member_cannot_move_while_running(haop: Haop, shop: Cluster) -> None:
     config = shop.project.root / "haop.toml"
     before = config.read_text()
     config.write_text(re.sub(r"(\[etcd\].*?\nport = )\d+", rf"\g<1>{support.free_ports(2)}", before, flags=re.DOTALL))
@@ -316,7 +312,7 @@ def test_a_setting_that_postgresql_rejects_changes_nothing(haop: Haop, shop: Clu
     assert (done.code, "PostgreSQL rejects its settings" in done.err) == (2, True), done.err
 
 
-def test_down_and_up_at_once(haop: Haop, shop: Cluster) -> None:
+def test_up_right_after_down_is_not_locked_out(haop: Haop, shop: Cluster) -> None:
     """`down` stops etcd with its lock still in it; `up` from the same folder may take that lock."""
     for command in ("down", "up"):
         done = haop("-C", str(shop.project.root), command, "--yes")
@@ -325,7 +321,7 @@ def test_down_and_up_at_once(haop: Haop, shop: Cluster) -> None:
 
 
 @pytest.mark.core("patroni")
-def test_no_password_shows(shop: Cluster, tmp_path: Path) -> None:
+def test_no_password_is_exposed(shop: Cluster, tmp_path: Path) -> None:
     secrets = shop.secrets
     passwords = {secrets.postgres_password, secrets.database_password, secrets.replication_password}
     label = f"label=com.docker.compose.project={shop.project.spec.name}"

@@ -135,7 +135,7 @@ def rented():
         yield made
 
 
-def test_init_scripts_run_once_and_one_that_fails_is_named(rented):
+def test_init_scripts_run_once_and_a_failure_is_reported(rented):
     failed, cluster = rented.first_up, rented.cluster
     assert (failed.returncode, "script /docker-entrypoint-initdb.d/4.sql failed" in failed.stderr) == (1, True), failed
     succeeded(rented.haop("up"))
@@ -145,7 +145,7 @@ def test_init_scripts_run_once_and_one_that_fails_is_named(rented):
         assert support.sql(cluster, node, "SHOW work_mem") == [("7MB",)]
 
 
-def test_an_application_connects_from_a_network_that_is_named_and_from_no_other(rented):
+def test_pg_hba_admits_only_allowed_networks(rented):
     rented.readdress(10)
     assert "no pg_hba.conf entry" in rented.application().stderr
     with rented.edited(r"^allow = \[\]", f'allow = ["{rented.address(8)}/30"]'):
@@ -158,7 +158,7 @@ def test_an_application_connects_from_a_network_that_is_named_and_from_no_other(
     succeeded(rented.haop("up"))
 
 
-def test_operators_do_not_lock_each_other_out_and_a_new_address_is_admitted_by_up(rented):
+def test_pg_hba_keeps_other_operators_and_up_admits_a_new_address(rented):
     clone = rented.root.with_name("clone")
     shutil.copytree(rented.root, clone, ignore=shutil.ignore_patterns(".env", ".haop"))
 
@@ -179,7 +179,7 @@ def test_operators_do_not_lock_each_other_out_and_a_new_address_is_admitted_by_u
     assert "no pg_hba.conf entry" in rented.application().stderr
 
 
-def test_each_node_has_the_watchdog_of_its_host_and_doctor_examines_it(rented):
+def test_each_node_has_its_hosts_watchdog_and_doctor_checks_it(rented):
     checks = json.loads(rented.haop("doctor", "--json").stdout)["checks"]
     (found,) = (check["findings"] for check in checks if check["code"] == "watchdog-unusable")
     assert [each["message"] for each in found] == [f"{WATCHDOG} of db{n} is no watchdog" for n in (1, 2, 3)]
@@ -224,7 +224,7 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
     succeeded(rented.haop("up", "--yes", "--prune"))
 
 
-def test_a_cluster_that_has_moved_admits_no_other_address_and_moves_back(rented):
+def test_moved_cluster_admits_no_other_address_and_moves_back(rented):
     rented.cluster.runtime.down(volumes=True, say=print)
     for host in rented.hosts:
         host.run("nft", "flush", "ruleset")

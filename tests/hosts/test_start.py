@@ -25,7 +25,7 @@ def standbys(site):
     return sorted(site.nodes.keys() - {site.primary})
 
 
-def test_a_last_primary_whose_host_is_off_is_waited_for(site):
+def test_up_is_refused_while_last_primarys_host_is_off(site):
     primary = site.primary
     with Clients(site) as clients:
         site.ok("down")
@@ -39,7 +39,7 @@ def test_a_last_primary_whose_host_is_off_is_waited_for(site):
         assert (site.primary, clients.lost()) == (primary, set())
 
 
-def test_accept_loss_starts_without_it_and_its_data_do_not_come_back_later(site):
+def test_up_accept_loss_starts_without_last_primary_and_keeps_new_writes(site):
     primary = site.primary
     site.ok("down")
     site.machine(primary).power_off()
@@ -51,7 +51,7 @@ def test_accept_loss_starts_without_it_and_its_data_do_not_come_back_later(site)
     assert site.sql("SELECT n FROM afterwards", primary) == [(1,)]
 
 
-def test_etcd_that_most_hosts_have_lost_is_rebuilt_beside_the_primary(site):
+def test_etcd_is_rebuilt_after_quorum_loss_while_primary_runs(site):
     with Clients(site) as clients:
         for host in ("h1", "h2"):
             site.delete(host, f"etcd-{host}")
@@ -74,7 +74,7 @@ def test_passwords_can_change_while_the_cluster_is_down(site):
     site.ok("up")
 
 
-def test_an_operator_with_a_former_env_is_told_that(site, tmp_path):
+def test_outdated_env_is_reported(site, tmp_path):
     own, other = site.root, shutil.copytree(site.root, tmp_path / "other", ignore=shutil.ignore_patterns("*.sock"))
     site.rotate_passwords()
     site.ok("up")
@@ -92,7 +92,7 @@ def test_an_operator_with_a_former_env_is_told_that(site, tmp_path):
     assert "haop join" in found["env-outdated"]["hint"]
 
 
-def test_a_paused_cluster_shuts_down_cleanly_and_up_says_that_it_is_paused(site):
+def test_paused_cluster_shuts_down_cleanly_and_up_reports_the_pause(site):
     primary = site.primary
     site.ok("guard", "pause")
     wait_until(lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="it")
@@ -104,7 +104,7 @@ def test_a_paused_cluster_shuts_down_cleanly_and_up_says_that_it_is_paused(site)
     assert site.primary == primary
 
 
-def test_the_last_host_starts_alone_once_an_operator_gives_up_the_others(site):
+def test_last_host_starts_alone_after_failover_accept_loss(site):
     site.ok("down")
     lost = ["h1", "h2"]
     for name in lost:
@@ -118,7 +118,7 @@ def test_the_last_host_starts_alone_once_an_operator_gives_up_the_others(site):
     site.ok("up")
 
 
-def test_no_empty_database_is_created_where_a_cluster_has_existed(site):
+def test_up_refuses_initdb_if_cluster_had_data(site):
     site.ok("down")
     for node, host in site.nodes.items():
         site.delete(host, node)

@@ -60,7 +60,7 @@ def test_up_ends_with_a_healthy_cluster_on_all_hosts(haop: Haop, lab: tuple[Clus
 
 
 @pytest.mark.parametrize("option", [(), ("--physical",)], ids=["import", "physical"])
-def test_what_kubernetes_is_told_leads_to_the_data(
+def test_cnpg_export_has_working_connection_parameters(
     haop: Haop, lab: tuple[Cluster, list[Host]], option: tuple[str, ...]
 ) -> None:
     cluster, _ = lab
@@ -75,7 +75,7 @@ def test_what_kubernetes_is_told_leads_to_the_data(
     psycopg.connect(make_conninfo("", **source["connectionParameters"], **more, replication=str(bool(option)))).close()
 
 
-def test_doctor_finds_what_is_wrong_between_the_hosts(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
+def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, (first, _, third) = lab
 
     def told(code: str, node: str) -> str:
@@ -100,7 +100,7 @@ def test_doctor_finds_what_is_wrong_between_the_hosts(haop: Haop, lab: tuple[Clu
 
 
 @pytest.mark.core("three-hosts")
-def test_a_host_that_is_gone_takes_no_acknowledged_row_with_it(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
+def test_host_failure_loses_no_acknowledged_row(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     old = support.primary_of(cluster)
     support.sql(cluster, old, "CREATE TABLE kept AS SELECT generate_series(1, 1000) AS n", database="shop")
@@ -125,7 +125,7 @@ def test_a_host_that_is_gone_takes_no_acknowledged_row_with_it(haop: Haop, lab: 
 
 
 @pytest.mark.core("three-hosts")
-def test_without_etcd_and_one_node_the_most_advanced_data_start_first(site):
+def test_most_advanced_node_becomes_primary_after_loss_of_etcd(site):
     """The standby that stopped first lacks the last writes, and the first node of haop.toml has no data."""
     if site.primary == "db1":
         site.ok("switchover", "--to", "db3", "--yes")
@@ -156,7 +156,7 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
 
 
 @pytest.mark.core("three-hosts")
-def test_a_full_etcd_is_named_and_doctor_clears_it(site):
+def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
     cluster = site.cluster
     ask = partial(client.ask, cluster.engine.voters(), cluster.project.tls)
     member = ask("maintenance/status", {})["header"]["member_id"]
@@ -173,7 +173,7 @@ def test_a_new_cluster_admits_only_its_hosts_and_its_operator(site):
     assert {address for (address,) in rules} == {operator, *(machine.address for machine in site.machines)}
 
 
-def test_a_member_of_etcd_that_has_lost_its_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
+def test_etcd_member_without_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     name = f"{cluster.project.spec.name}"
     run(("docker", "-H", machines[2].engine, "rm", "--force", f"{name}-etcd-h3-1"))
@@ -207,9 +207,7 @@ def test_a_drill_over_hosts_loses_no_acknowledged_write(
 
 
 @pytest.mark.parametrize("drill", ["partition", "host-down"])
-def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
-    lab: tuple[Cluster, list[Host]], drill: str
-) -> None:
+def test_drill_fault_expires_if_haop_is_killed(lab: tuple[Cluster, list[Host]], drill: str) -> None:
     cluster, _ = lab
     support.await_health(cluster)
     old, root = support.primary_of(cluster), str(cluster.project.root)
@@ -234,7 +232,7 @@ def test_what_a_drill_did_to_a_host_ends_by_itself_when_haop_was_killed(
     assert intent.read(cluster.project) is None
 
 
-def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are(
+def test_restore_works_with_backups_on_a_standbys_host(
     haop: Haop, lab: tuple[Cluster, list[Host]], tmp_path: Path
 ) -> None:
     plain, (_, second, _) = lab
@@ -262,7 +260,9 @@ def test_the_cluster_goes_back_although_its_primary_is_not_where_the_backups_are
     support.await_health(plain)
 
 
-def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
+def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
+    haop: Haop, lab: tuple[Cluster, list[Host]]
+) -> None:
     cluster, machines = lab
     support.await_health(cluster)
     left = support.standby_of(cluster)
@@ -290,9 +290,7 @@ def test_the_last_host_goes_on_alone_and_takes_new_ones(haop: Haop, lab: tuple[C
     assert len(cluster.engine.observe().standbys) == 2
 
 
-def test_a_cluster_of_one_machine_moves_to_the_hosts_and_back_without_losing_a_write(
-    haop: Haop, lab: tuple[Cluster, list[Host]]
-) -> None:
+def test_move_from_compose_to_hosts_and_back_loses_no_write(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     cluster.runtime.down(volumes=True, say=print)
     with support.folder() as folder:

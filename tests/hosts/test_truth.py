@@ -132,7 +132,7 @@ def test_keys_without_effect_are_reported(shop, command):
         assert command("status").code == 0
 
 
-def test_an_alias_keeps_its_capitals_and_a_refused_forwarding_is_named(shop, lab):
+def test_ssh_alias_keeps_its_case_and_refused_forwarding_is_reported(shop, lab):
     machine = lab[1][0]
     keys, alias = machine.folder.parent, f"Shop-{shop.project.spec.name}"
     config, authorized = Path(f"/etc/ssh/ssh_config.d/{alias}.conf"), keys / "id.pub"
@@ -153,7 +153,7 @@ def test_an_alias_keeps_its_capitals_and_a_refused_forwarding_is_named(shop, lab
         config.unlink()
 
 
-def test_logs_have_the_entries_of_etcd(command, docker):
+def test_logs_include_etcd(command, docker):
     docker("restart", "etcd-h3")
     entries = lines(command("logs", "--json", "--since", "1m", "--level", "warning", "--node", "etcd-h1"))
     assert {each["node"] for each in entries} == {"etcd-h1"}
@@ -175,7 +175,7 @@ def test_a_watcher_defragments_etcd(shop, docker):
     wait_until(lambda: max(etcd_sizes(shop)) < 4 * MB, deadline=60, pause=0.5, waiting_for="etcd's files to shrink")
 
 
-def test_the_alarm_of_etcd_is_named_and_doctor_clears_it(shop, command):
+def test_etcd_nospace_alarm_blocks_commands_until_doctor_clears_it(shop, command):
     bloat_etcd(shop)
     member = ask_etcd(shop, "maintenance/status")["header"]["member_id"]
     ask_etcd(shop, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
@@ -194,7 +194,7 @@ def test_the_alarm_of_etcd_is_named_and_doctor_clears_it(shop, command):
     ask_etcd(shop, "lease/grant", TTL=5)
 
 
-def test_a_pause_of_another_operator_is_an_event_and_a_finding_without_a_primary(shop, command, haop, docker, folder):
+def test_pause_by_another_operator_shows_in_events_and_status(shop, command, haop, docker, folder):
     other = folder / "other"
     other.mkdir()
     shutil.copy(shop.project.root / "haop.toml", other)
@@ -239,7 +239,7 @@ def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
     assert "disk-full" not in found(shop)
 
 
-def test_without_standbys_writes_wait_with_sync_strict_and_else_go_on_with_a_finding(shop, command):
+def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
     primary = support.primary_of(shop)
 
     def has_lost_both():
@@ -281,7 +281,7 @@ def test_without_standbys_writes_wait_with_sync_strict_and_else_go_on_with_a_fin
     assert command("up", "--yes").code == 0
 
 
-def test_a_stalled_watcher_leaves_the_key_of_a_living_primary_and_a_failover_is_an_event(shop, command, docker, lab):
+def test_stalled_watcher_keeps_live_leader_key_and_failover_is_logged(shop, command, docker, lab):
     old = support.primary_of(shop)
     watcher, silent = f"watch-{shop.project.spec.host_of(old)}", ("etcd-h1", "etcd-h2")
     machine = lab[1][int(old.removeprefix("db")) - 1]
@@ -322,7 +322,7 @@ def test_a_stalled_watcher_leaves_the_key_of_a_living_primary_and_a_failover_is_
     wait_until(lambda: failovers()[-1:] == [new], deadline=30, pause=0.5, waiting_for="the failover in the events")
 
 
-def test_a_standby_that_lacks_removed_wal_is_to_be_rebuilt(shop, command):
+def test_standby_missing_wal_needs_rebuild(shop, command):
     primary, name = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(name)
     for _ in range(8):

@@ -101,13 +101,13 @@ def fired(where: Path, changes: dict[str, str], minute: int, only: str | None = 
     return set(re.findall(r"alertname: ?(\w+)", said))
 
 
-def test_a_healthy_cluster_is_silent(tmp_path: Path) -> None:
+def test_healthy_cluster_fires_no_alert(tmp_path: Path) -> None:
     assert not fired(tmp_path, {}, 30)
     assert not fired(tmp_path, {}, 180)
 
 
 @pytest.mark.parametrize("name", FAULTS)
-def test_an_alert_fires_when_it_should_and_ends_with_its_cause(tmp_path: Path, name: str) -> None:
+def test_alert_fires_and_resolves_with_its_cause(tmp_path: Path, name: str) -> None:
     changes, minute = FAULTS[name]
     assert name not in fired(tmp_path, changes, 29, name)
     assert name in fired(tmp_path, changes, minute, name)
@@ -116,12 +116,12 @@ def test_an_alert_fires_when_it_should_and_ends_with_its_cause(tmp_path: Path, n
     assert name not in fired(tmp_path, then, 300, name)
 
 
-def test_a_pooler_that_is_stopped_is_an_outage(tmp_path: Path) -> None:
+def test_stopped_pooler_fires_an_alert(tmp_path: Path) -> None:
     stopped = {'haop_finding{code="addon-down",severity="warning",node="pooler"}': "_x30 1x170"}
     assert fired(tmp_path, stopped, 33) == {"HaopPoolerRefused"}
 
 
-def test_every_alert_is_tested_and_asks_for_metrics_that_exist() -> None:
+def test_every_alert_is_tested_and_uses_existing_metrics() -> None:
     assert {*FAULTS} == {*ALERTS}
     known = {metric.name for metric in METRICS} | {"haop_alert_test"}  # compose/monitoring/monitor.py adds it
     for name, rule in ALERTS.items():
@@ -130,7 +130,7 @@ def test_every_alert_is_tested_and_asks_for_metrics_that_exist() -> None:
 
 @pytest.mark.quick
 @pytest.mark.parametrize("name", ALERTS)
-def test_an_alert_carries_its_remedy_and_no_link(name: str) -> None:
+def test_alert_description_has_a_remedy_and_no_link(name: str) -> None:
     """tests/cli/test_docs.py checks that the commands exist."""
     notes = ALERTS[name]["annotations"]
     assert notes.keys() == {"summary", "description"}

@@ -36,9 +36,7 @@ def drilled(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, 
     return done.code, json.loads(done.out)["alerts"][-1]
 
 
-def test_somebody_is_told_that_there_is_no_primary_and_that_there_is_one_again(
-    haop: Haop, shop: Cluster, receiver: Receiver
-) -> None:
+def test_no_primary_alert_and_its_resolution_are_delivered(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     before = support.primary_of(shop)
     code, result = drilled(haop, shop, "no-primary", "--yes")
     assert (code, result["word"]) == (0, "passed"), result
@@ -51,7 +49,7 @@ def test_somebody_is_told_that_there_is_no_primary_and_that_there_is_one_again(
     assert haop("-C", str(shop.project.root), "status").code == 0
 
 
-def test_who_is_not_told_is_named(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+def test_failed_receiver_is_reported(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     told_elsewhere(shop, receiver.url, "json://127.0.0.1:9/")  # no server listens on port 9
     code, result = drilled(haop, shop, "--heartbeat")
     assert (code, result["receivers"]) == (3, {"json (address 1)": True, "json (address 2)": False}), result
@@ -65,7 +63,7 @@ def test_who_is_not_told_is_named(haop: Haop, shop: Cluster, receiver: Receiver)
     assert (code, result["receivers"]) == (3, {"json (address 1)": False}), result
 
 
-def test_who_has_missed_what_another_got_is_told_later(shop: Cluster, receiver: Receiver) -> None:
+def test_failed_receiver_is_retried(shop: Cluster, receiver: Receiver) -> None:
     with Receiver(from_containers()).running() as late:
         late.broken = True
         told_elsewhere(shop, receiver.url, late.url)
@@ -77,7 +75,7 @@ def test_who_has_missed_what_another_got_is_told_later(shop: Cluster, receiver: 
     told_elsewhere(shop, receiver.url)
 
 
-def test_a_dead_alertmanager_and_a_dead_guard_are_named(haop: Haop, shop: Cluster) -> None:
+def test_dead_alertmanager_and_dead_guard_are_reported(haop: Haop, shop: Cluster) -> None:
     found = "for i in /proc/[0-9]*; do grep -q ^prometheus-aler $i/comm && kill -STOP ${i#/proc/}; done; true"
     support.containers(shop).stack.containers.execute(Monitoring.name, "sh", "-c", found, user="9090")
     code, result = drilled(haop, shop, "--heartbeat")

@@ -64,7 +64,7 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
 
 
 @pytest.mark.core
-def test_a_scrape_tells_everything_and_costs_little(runtime: str, major: int) -> None:
+def test_scrape_has_every_metric_and_needs_little_cpu(runtime: str, major: int) -> None:
     with eventful(runtime, major) as shop:
         every_metric_has_a_series(shop)
         every_expression_has_a_series(shop)

@@ -33,7 +33,7 @@ def with_notices(cluster: Cluster, url: str) -> Cluster:
 
 
 @pytest.mark.core
-def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(runtime: str, haop: Haop) -> None:
+def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, haop: Haop) -> None:
     with support.folder() as folder, Receiver().running() as receiver, Receiver().running() as other:
         made = support.make_project(folder / "shop", runtime=runtime, guard=True)
         with support.running(with_notices(made, f"{other.url} {receiver.url}")) as shop:
@@ -58,7 +58,7 @@ def test_a_failover_is_told_once_to_each_although_one_did_not_answer_at_first(ru
             wait_until(lambda: late in receiver.titles(), deadline=120, waiting_for="the message of the next guard")
 
 
-def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(folder: Path, haop: Haop) -> None:
+def test_heartbeat_works_without_notify_table_but_notify_test_is_refused(folder: Path, haop: Haop) -> None:
     with Receiver().running() as receiver:
         made = support.make_project(folder / "shop", guard=True)
         with support.running(telling(made, receiver.url)) as shop:
@@ -69,7 +69,7 @@ def test_a_heartbeat_needs_no_table_and_a_test_promises_nothing_without_one(fold
 
 
 @pytest.mark.quick
-def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
+def test_exec_receiver_gets_title_and_text(tmp_path: Path) -> None:
     program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", NotifyType.FAILURE)
     assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
     program.write_text('#!/bin/sh\necho "$1|$2" >"$0.told"\n')
@@ -80,7 +80,7 @@ def test_a_program_gets_title_and_text(tmp_path: Path) -> None:
 
 @pytest.mark.quick
 @pytest.mark.parametrize("url", ["https://example.com/services/SECRET", "slack://a/b/SECRET!", "SECRET"])
-def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_notify_url_is_not_logged(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     log = io.StringIO()
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
     name, received = notifications.send(1, url, Notice("a title", "", NotifyType.FAILURE))
@@ -89,7 +89,7 @@ def test_a_mistyped_address_is_not_shown(url: str, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.quick
-def test_what_is_worth_a_message() -> None:
+def test_failover_is_notified_but_up_is_not() -> None:
     assert of_act("shop", "up", "done", None, None) is None
     told = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
     assert told
@@ -101,7 +101,7 @@ def test_what_is_worth_a_message() -> None:
 
 
 @pytest.mark.quick
-def test_a_problem_is_told_when_it_begins_and_when_it_ends() -> None:
+def test_finding_is_notified_when_it_begins_and_ends() -> None:
     bad = Finding(code="backup-failed", severity=Severity.ERROR, node="backup", message="no space", hint="haop backup")
     small = Finding(code="drill-overdue", severity=Severity.INFO, message="a drill is overdue")
     ((key, problem, notice),) = of_findings("shop", {}, [bad, small])

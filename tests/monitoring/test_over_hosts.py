@@ -60,7 +60,7 @@ def test_every_expression_has_a_series(shop: Cluster) -> None:
     assert missing() == set()
 
 
-def test_a_frozen_standby_is_told_and_the_end_of_it(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     done = haop("-C", str(shop.project.root), "drill", "alert", "standby-not-streaming", "--yes", "--json")
     (test, result) = json.loads(done.out)["alerts"]
     assert (done.code, test["word"], result["word"]) == (0, "passed", "passed"), done.out
@@ -68,12 +68,12 @@ def test_a_frozen_standby_is_told_and_the_end_of_it(haop: Haop, shop: Cluster, r
     assert f"{shop.project.spec.name}: drill: {standby} does not receive what the primary writes" in receiver.titles()
 
 
-def test_who_watches_from_outside_hears_the_heart(receiver: Receiver, shop: Cluster) -> None:
+def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
     assert shop.project.spec.places
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
 
 
-def test_a_switchover_is_told(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+def test_switchover_is_notified(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     assert haop("-C", str(shop.project.root), "switchover", "--yes").code == 0
     title = f"{shop.project.spec.name}: A standby has replaced the primary; see haop events"
     wait_until(lambda: title in receiver.titles(), deadline=90, waiting_for="the message")
