@@ -16,7 +16,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.applications.clients import MediaWiki, Miniflux, Synapse
 from tests.applications.writers import writing
-from tests.compose.stacks import apart, ask, docker, left, loaded
+from tests.compose.stacks import docker, haop_subprocess, leftovers, loaded, try_docker
 from tests.conftest import require_compose
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
@@ -85,7 +85,7 @@ def initialise_database(stack):
     """The usual health check also passes for the temporary server of a first start, which has no TCP port."""
     compose(stack, "up", "--detach", "db")
     ready = ("exec", compose(stack, "ps", "--quiet", "db"), "pg_isready", "--host", "127.0.0.1")
-    wait_until(lambda: ask(*ready).returncode == 0, deadline=60, pause=0.1, waiting_for="the database to answer")
+    wait_until(lambda: try_docker(*ready).returncode == 0, deadline=60, pause=0.1, waiting_for="the database to answer")
 
 
 def remove(stack):
@@ -97,7 +97,7 @@ def remove(stack):
     mine = f"label=com.docker.compose.project={stack.name}"
     for volume in docker("volume", "ls", "--quiet", "--filter", mine).split():
         docker("volume", "rm", volume)
-    assert left(stack.name) + left(f"{stack.name}-ha") == []
+    assert leftovers(stack.name) + leftovers(f"{stack.name}-ha") == []
 
 
 def clusters(stack):
@@ -127,7 +127,7 @@ def users_files(stack):
 
 
 def haop(where, *arguments):
-    done = apart(where, *arguments, seconds=300)
+    done = haop_subprocess(where, *arguments, seconds=300)
     assert done.code == 0, done.out + done.err
     return done.out
 

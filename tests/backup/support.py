@@ -51,7 +51,7 @@ def with_repository(cluster: Cluster, repository: Path, more: str = "times = []"
 
 
 @contextmanager
-def ended_afterwards(root: Path) -> Iterator[Cluster]:
+def cleaned_up(root: Path) -> Iterator[Cluster]:
     """Load the cluster of a project that the test created, and remove the cluster afterwards."""
     cluster = Cluster.of(load(root))
     try:
@@ -79,7 +79,7 @@ def second_project(cluster: Cluster, repository: Path | None = None):
     # The ID labels the containers on this machine.
     env.write_text(re.sub(r"(?m)^CLUSTER_ID=.", "CLUSTER_ID=b0", env.read_text()))
     (root / "haop.toml").write_text(text)
-    return ended_afterwards(root)
+    return cleaned_up(root)
 
 
 def repository(cluster: Cluster) -> Path:
@@ -95,7 +95,7 @@ def write(cluster: Cluster, first: int, last: int) -> None:
     support.sql(cluster, support.primary_of(cluster), rows, database="shop")
 
 
-def position(cluster: Cluster) -> str:
+def current_lsn(cluster: Cluster) -> str:
     """Return the primary's WAL insert LSN, and write another record after it."""
     (row,) = support.sql(cluster, support.primary_of(cluster), "SELECT pg_current_wal_insert_lsn()::text")
     support.sql(cluster, support.primary_of(cluster), "SELECT pg_logical_emit_message(false, 'test', '')")
@@ -112,12 +112,12 @@ def await_archived(cluster: Cluster) -> None:
         )
 
 
-def take(cluster: Cluster, *, full: bool = False) -> str:
+def take_backup(cluster: Cluster, *, full: bool = False) -> str:
     """Take a backup and return its ID."""
     return backup.take(cluster, Quiet(), full=full).id
 
 
-def restored(cluster: Cluster, target: Target) -> set[int]:
+def restored_rows(cluster: Cluster, target: Target) -> set[int]:
     """The rows of a copy that was recovered to that target."""
     return rows_of(Recovery.of_running(cluster, target, Quiet()))
 
@@ -134,20 +134,20 @@ def rows(cluster: Cluster) -> set[int]:
     return {row for (row,) in support.sql(cluster, support.primary_of(cluster), "TABLE public.ledger", database="shop")}
 
 
-def switch(cluster: Cluster) -> str:
+def switch_wal(cluster: Cluster) -> str:
     """Call pg_switch_wal() on the primary and return the name of the completed segment."""
     name = "SELECT pg_walfile_name(pg_switch_wal() - 1)"
     return support.sql(cluster, support.primary_of(cluster), name)[0][0]
 
 
-def moment() -> datetime:
+def time_between_commits() -> datetime:
     """A time that is after every commit so far, and before every later one."""
     now = datetime.now(UTC)
     wait_until(lambda: datetime.now(UTC) > now, deadline=1, pause=0.001, waiting_for="the next microsecond")
     return now
 
 
-def compressed(cluster: Cluster, segment: str) -> Path:
+def await_compressed(cluster: Cluster, segment: str) -> Path:
     """Wait until the backup service has compressed the segment, and return its path."""
     wal = repository(cluster) / "wal"
     wait_until(
@@ -158,13 +158,13 @@ def compressed(cluster: Cluster, segment: str) -> Path:
     return next(wal.glob(f"{segment}.[zg]*"))
 
 
-def content(path: Path) -> bytes:
+def decompressed(path: Path) -> bytes:
     """The content of a repository file, decompressed with the standard tools."""
     program = {".zst": ("zstd", "-dc"), ".gz": ("gzip", "-dc")}.get(path.suffix, ("cat",))
     return subprocess.run((*program, path), capture_output=True, check=True).stdout
 
 
-def flip(path: Path, at: int) -> None:
+def flip_byte(path: Path, at: int) -> None:
     """Invert one byte, to simulate disk corruption."""
     with path.open("r+b") as file:
         file.seek(at)

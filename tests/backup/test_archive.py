@@ -20,11 +20,11 @@ from tests import support
 from tests.backup.support import (
     archived,
     await_archived,
-    content,
+    decompressed,
     repository,
-    restored,
+    restored_rows,
     rows,
-    take,
+    take_backup,
     with_repository,
     write,
 )
@@ -37,7 +37,7 @@ FILL = "SELECT pg_logical_emit_message(true, 'test', repeat('x', 2000000)), pg_s
 def shared(runtime: str) -> Iterator[Cluster]:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
@@ -67,7 +67,7 @@ def test_archive_ahead_of_new_primary_follows_it_and_keeps_diverged_wal(shop: Cl
     write(shop, 200 + segments, 200 + segments)
     await_archived(shop)
     assert (100 + segments in rows(shop), 200 + segments in rows(shop)) == (False, True)
-    assert restored(shop, Target()) == rows(shop)
+    assert restored_rows(shop, Target()) == rows(shop)
     if segments:
         assert [*repository(shop).glob("abandoned/*/0*")]
 
@@ -91,7 +91,7 @@ def test_timeline_switch_at_segment_boundary(shop: Cluster) -> None:
     support.promote_without_salvage(shop)
     write(shop, 301, 301)
     await_archived(shop)
-    assert restored(shop, Target()) == rows(shop)
+    assert restored_rows(shop, Target()) == rows(shop)
 
 
 def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> None:
@@ -117,10 +117,10 @@ def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> Non
     assert re.search(r"the primary no longer has the WAL from \S+ to \S+", log(shop))
     assert [each.backups for each in BackupService.of(shop).read().ranges] == [before.backups]
     with pytest.raises(Refused, match=r"cannot restore the latest state: WAL segment \w+ is (missing|damaged)"):
-        restored(shop, Target())
-    take(shop)
+        restored_rows(shop, Target())
+    take_backup(shop)
     assert len(BackupService.of(shop).read().ranges) == 2
-    assert restored(shop, Target()) == rows(shop)
+    assert restored_rows(shop, Target()) == rows(shop)
 
 
 def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
@@ -143,9 +143,9 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     (kept,) = wait_until(
         lambda: {*repository(shop).glob("abandoned/*")} - before, deadline=60, waiting_for="the lost WAL to be kept"
     )
-    assert any((400).to_bytes(4, "little") in content(file) for file in kept.iterdir())
-    take(shop, full=True)
-    assert restored(shop, Target()) == rows(shop)
+    assert any((400).to_bytes(4, "little") in decompressed(file) for file in kept.iterdir())
+    take_backup(shop, full=True)
+    assert restored_rows(shop, Target()) == rows(shop)
     assert 400 not in rows(shop)
 
 
@@ -167,7 +167,7 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
         link = folder / "link"
         link.symlink_to(photos)
         (photos / "photo.jpg").write_text("me")
-        for where, said in (
+        for where, message in (
             (photos, "has other files, such as photo.jpg"),
             (folder / "nowhere", "there is no folder"),
             (made.project.root / ".haop", "shares a folder with the project"),
@@ -176,7 +176,7 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
             text = (made.project.root / "haop.toml").read_text()
             (made.project.root / "haop.toml").write_text(f'{text}\n[backup]\nrepository = "{where}"\n')
             before = {path: path.stat().st_uid for path in folder.rglob("*")}
-            with pytest.raises(Refused, match=said):
+            with pytest.raises(Refused, match=message):
                 up(Cluster.of(load(made.project.root)), Quiet())
             assert {path: path.stat().st_uid for path in folder.rglob("*")} == before
             (made.project.root / "haop.toml").write_text(text)
@@ -193,14 +193,16 @@ def test_deleted_repository_confirms_no_commit_and_is_reinitialised(runtime: str
         wait_until(lambda: support.sql(cluster, primary, stuck), deadline=30, waiting_for="the archive to stop")
         ended = {State.STOPPED, State.ABSENT}
         wait_until(
-            lambda: cluster.runtime.state("backup").state in ended, deadline=30, waiting_for="its service to end"
+            lambda: cluster.runtime.state("backup").state in ended,
+            deadline=30,
+            waiting_for="the backup service to exit",
         )
         up(cluster, Quiet())
         write(cluster, 6, 9)
         await_archived(cluster)
         assert "backup-anew" in {finding.code for finding in status.observe(cluster).findings}
-        take(cluster)
-        assert restored(cluster, Target()) == {*range(1, 10)}
+        take_backup(cluster)
+        assert restored_rows(cluster, Target()) == {*range(1, 10)}
 
 
 def test_scheduled_backup_is_taken_and_standby_has_archive_slot(runtime: str) -> None:
@@ -211,12 +213,10 @@ def test_scheduled_backup_is_taken_and_standby_has_archive_slot(runtime: str) ->
         )
         assert found[-1].backups
         tried = repository(cluster) / "tried"
-        wait_until(
-            lambda: tried.exists() and tried.read_text(), deadline=120, waiting_for="it to be restored for a test"
-        )
+        wait_until(lambda: tried.exists() and tried.read_text(), deadline=120, waiting_for="the test restore")
         assert tried.read_text().strip() == found[-1].backups[-1].id
         await_archived(cluster)
-        assert restored(cluster, Target()) == rows(cluster)
+        assert restored_rows(cluster, Target()) == rows(cluster)
         slot = "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'haop_archive'"
         wait_until(
             lambda: support.sql(cluster, support.standby_of(cluster), slot) == [(True,)],

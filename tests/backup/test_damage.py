@@ -22,18 +22,18 @@ from tests import support
 from tests.backup.support import (
     archived,
     await_archived,
-    compressed,
-    content,
-    ended_afterwards,
-    flip,
-    moment,
-    position,
+    await_compressed,
+    cleaned_up,
+    current_lsn,
+    decompressed,
+    flip_byte,
     repository,
-    restored,
+    restored_rows,
     rows,
     rows_of,
-    switch,
-    take,
+    switch_wal,
+    take_backup,
+    time_between_commits,
     write,
 )
 from tests.findings import assert_outcome, backup_disk
@@ -44,7 +44,7 @@ from tests.support import Quiet
 def shared(runtime):
     with archived(runtime) as cluster:
         write(cluster, 1, 2000)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
@@ -70,36 +70,36 @@ def repaired(path):
         os.chown(path, owner.st_uid, owner.st_gid)
 
 
-def pack(path, data):
+def write_compressed(path, data):
     program = {".zst": "zstd", ".gz": "gzip"}[path.suffix]
     path.write_bytes(subprocess.run((program, "-c"), input=data, capture_output=True, check=True).stdout)
 
 
-def a_byte(archive):
-    flip(archive, archive.stat().st_size // 2)
+def corrupt_byte(archive):
+    flip_byte(archive, archive.stat().st_size // 2)
 
 
-def its_second_half(archive):
+def truncate_half(archive):
     os.truncate(archive, archive.stat().st_size // 2)
 
 
-def a_table_in_a_sound_archive(archive):
+def corrupt_table_file(archive):
     """Corrupt a table file inside a valid tar archive: only the manifest reveals it."""
     plain = archive.parents[3] / "plain.tar"
-    plain.write_bytes(content(archive))
+    plain.write_bytes(decompressed(archive))
     with tarfile.open(plain) as members:
         biggest = max((each for each in members if each.name.startswith("base/")), key=lambda each: each.size)
-    flip(plain, biggest.offset_data + biggest.size // 2)
-    pack(archive, plain.read_bytes())
+    flip_byte(plain, biggest.offset_data + biggest.size // 2)
+    write_compressed(archive, plain.read_bytes())
     sums = subprocess.check_output(("cksum", archive.name, "backup_manifest"), cwd=archive.parent)
     archive.with_name("checksums").write_bytes(sums)
 
 
-@pytest.mark.parametrize("damage", [a_byte, its_second_half, a_table_in_a_sound_archive])
+@pytest.mark.parametrize("damage", [corrupt_byte, truncate_half, corrupt_table_file])
 def test_restore_falls_back_to_older_backup_if_parent_is_corrupt(shared, damage):
-    parent = take(shared, full=True)
+    parent = take_backup(shared, full=True)
     add_row(shared)
-    child = take(shared)
+    child = take_backup(shared)
     home = repository(shared) / "backups"
     damage(next((home / parent).glob("base.tar.*")))
     recovery = Recovery.of_running(shared, Target(), Quiet())
@@ -113,18 +113,18 @@ def test_restore_falls_back_to_older_backup_if_parent_is_corrupt(shared, damage)
 
 @pytest.mark.parametrize("name", ["base.tar.*", "backup_manifest"])
 def test_verify_finds_corrupt_backup_and_next_incremental_skips_it(shared, haop, name):
-    taken = take(shared, full=True)
+    taken = take_backup(shared, full=True)
     home = repository(shared) / "backups" / taken
-    a_byte(next(home.glob(name)))
+    corrupt_byte(next(home.glob(name)))
     done = run(haop, shared, "backup", "verify")
     assert (done.code, re.findall(r"(?m)^backup (\w+):", done.err)) == (3, [taken]), done
-    following = take(shared)
+    following = take_backup(shared)
     assert next(each.parent for each in BackupService.of(shared).read().backups if each.id == following) != taken
     shutil.rmtree(home)
 
 
 def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
-    service, taken = BackupService.of(shared), take(shared, full=True)
+    service, taken = BackupService.of(shared), take_backup(shared, full=True)
     service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.word is Result.PASSED, report.verdict
@@ -132,7 +132,7 @@ def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     assert report.measured.restoration.expected > 20
 
     home = repository(shared) / "backups" / taken
-    a_table_in_a_sound_archive(next(home.glob("base.tar.*")))
+    corrupt_table_file(next(home.glob("base.tar.*")))
     with pytest.raises(HaopError):
         service.run("try")
     assert f"backup {taken} is damaged" in service.read().health.untried
@@ -144,49 +144,49 @@ def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     service.run("try")
 
 
-def a_record(path, at):
-    data = bytearray(content(path))
+def corrupt_record(path, at):
+    data = bytearray(decompressed(path))
     data[at] ^= 0xFF
-    pack(path, data)
+    write_compressed(path, data)
 
 
-def the_records_from_one_on(path, at):
-    data = content(path)
-    pack(path, data[: at - 30] + bytes(len(data) - at + 30))
+def zero_remaining_records(path, at):
+    data = decompressed(path)
+    write_compressed(path, data[: at - 30] + bytes(len(data) - at + 30))
 
 
-def the_file(path, _):
+def delete_segment(path, _):
     path.unlink()
 
 
-@pytest.mark.parametrize("damage", [a_record, the_records_from_one_on, the_file])
+@pytest.mark.parametrize("damage", [corrupt_record, zero_remaining_records, delete_segment])
 def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop, damage):
-    take(shared, full=True)
+    take_backup(shared, full=True)
     add_row(shared)
     before = rows(shared)
-    switch(shared)
-    at = Lsn.parse(position(shared)).position % 2**24 + 30
+    switch_wal(shared)
+    at = Lsn.parse(current_lsn(shared)).position % 2**24 + 30
     add_row(shared)
-    name = switch(shared)
+    name = switch_wal(shared)
     add_row(shared)
-    with repaired(compressed(shared, name)) as path:
+    with repaired(await_compressed(shared, name)) as path:
         damage(path, at)
         with pytest.raises(Refused, match=f"WAL segment {name} is (damaged|missing)") as refused:
-            restored(shared, Target())
+            restored_rows(shared, Target())
         assert "--accept-loss" in refused.value.hint
         assert rows_of(Recovery.of_running(shared, Target(), Quiet(), accept_loss=True)) == before
         done = run(haop, shared, "backup", "verify")
         assert (done.code, re.findall(r"(?m)^WAL: segment (\w+)", done.err)) == (3, [name]), done
         assert not BackupService.of(shared).read().health.restorable, "so the schedule takes a new backup"
     assert run(haop, shared, "backup", "verify").code == 0
-    assert restored(shared, Target()) == rows(shared)
+    assert restored_rows(shared, Target()) == rows(shared)
 
 
 @pytest.mark.parametrize("zeroed", [False, True], ids=["a-byte", "its-end"])
 def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
-    take(shared, full=True)
+    take_backup(shared, full=True)
     add_row(shared)
-    before, lsn = rows(shared), Lsn.parse(position(shared))
+    before, lsn = rows(shared), Lsn.parse(current_lsn(shared))
     add_row(shared)
     assert BackupService.of(shared).read().health.complete
     (path,) = repository(shared).glob(f"wal/????????{lsn.segment(0, 2**24)[8:]}.partial")
@@ -198,7 +198,7 @@ def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
         if zeroed:
             path.write_bytes(path.read_bytes()[:at].ljust(2**24, b"\0"))
         else:
-            flip(path, at + 30)
+            flip_byte(path, at + 30)
         done = run(haop, shared, "backup", "verify")
         assert done.code == 3, done
         assert ("the archive had WAL until" if zeroed else f"segment {path.stem} is damaged") in done.err
@@ -207,22 +207,22 @@ def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
         done = run(haop, shared, *copy)
         assert (done.code, "--accept-loss" in done.err, place.exists()) == (2, True, False), done
         done = run(haop, shared, *copy, "--accept-loss")
-        with ended_afterwards(place) as made:
+        with cleaned_up(place) as made:
             assert (done.code, rows(made)) == (0, before), done
     run(haop, shared, "up", "--yes")
     assert run(haop, shared, "backup", "verify").code == 0
 
 
 def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
-    take(shared, full=True)
+    take_backup(shared, full=True)
     add_row(shared)
-    switch(shared)
+    switch_wal(shared)
     add_row(shared)
-    name = switch(shared)
+    name = switch_wal(shared)
     add_row(shared)
     standby = support.standby_of(shared)
-    with repaired(compressed(shared, name)) as path:
-        a_record(path, 45)
+    with repaired(await_compressed(shared, name)) as path:
+        corrupt_record(path, 45)
         done = run(haop, shared, "rebuild", standby, "--from-backup", "--yes")
     assert (done.code, "copied the primary, not a backup" in done.out, name in done.out) == (0, True, True), done
     assert shared.engine.observe().streams(standby)
@@ -233,21 +233,21 @@ def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
 def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
-        newest = take(cluster, full=True)
+        take_backup(cluster)
+        newest = take_backup(cluster, full=True)
         write(cluster, 11, 20)
-        wanted = moment()
-        switch(cluster)
+        wanted = time_between_commits()
+        switch_wal(cluster)
         write(cluster, 21, 30)
-        name = switch(cluster)
+        name = switch_wal(cluster)
         write(cluster, 31, 40)
-        segment = compressed(cluster, name)
+        segment = await_compressed(cluster, name)
         await_archived(cluster)
         assert run(haop, cluster, "down", "--volumes", "--yes").code == 0
-        a_record(segment, 45)
-        its_second_half(next(repository(cluster).glob(f"backups/{newest}/base.tar.*")))
+        corrupt_record(segment, 45)
+        truncate_half(next(repository(cluster).glob(f"backups/{newest}/base.tar.*")))
 
-        for target in ((), ("--to-time", moment().isoformat())):
+        for target in ((), ("--to-time", time_between_commits().isoformat())):
             done = run(haop, cluster, "up", "--from-backup", "--yes", *target)
             assert (done.code, f"{name} is damaged" in done.err, "--accept-loss" in done.err) == (2, True, True), done
         done = run(haop, cluster, "up", "--from-backup", "--to-time", wanted.isoformat(), "--yes")

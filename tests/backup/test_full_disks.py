@@ -15,12 +15,12 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
     await_archived,
-    moment,
     repository,
-    restored,
+    restored_rows,
     rows,
-    switch,
-    take,
+    switch_wal,
+    take_backup,
+    time_between_commits,
     with_repository,
     write,
 )
@@ -40,9 +40,9 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
         made = support.make_project(folder / "shop", runtime=runtime)
         with support.running(with_repository(made, folder / "backups")) as cluster:
             write(cluster, 1, 10)
-            first = take(cluster)
+            first = take_backup(cluster)
             BackupService.of(cluster).run("drilled", first)
-            before = moment()
+            before = time_between_commits()
             write(cluster, 11, 11)
             await_archived(cluster)
             fillers = fill_folder(repository(cluster))
@@ -57,14 +57,14 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
             )
             done = backup.prune(BackupService.of(cluster), lambda _: None)
             assert not done
-            assert restored(cluster, Target(time=before)) == {*range(1, 11)}
+            assert restored_rows(cluster, Target(time=before)) == {*range(1, 11)}
             with pytest.raises(Refused, match="the archive has not received the primary's WAL"):
-                restored(cluster, Target())
+                restored_rows(cluster, Target())
             for filler in fillers:
                 filler.unlink()
             await_archived(cluster)
             assert [each.id for each in BackupService.of(cluster).read().backups] == [first]
-            assert restored(cluster, Target()) == {*range(1, 12), 100, 101, 102}
+            assert restored_rows(cluster, Target()) == {*range(1, 12), 100, 101, 102}
 
 
 @pytest.mark.parametrize("state", ["full", "read-only"])
@@ -74,12 +74,12 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
         with support.running(with_repository(made, folder / "backups")) as cluster:
             where, home = ("-C", str(cluster.project.root)), repository(cluster)
             write(cluster, 1, 10)
-            take(cluster)
+            take_backup(cluster)
             write(cluster, 11, 20)
             await_archived(cluster)
             small = {path: path.read_bytes() for path in (home / "segment_size", home / "README.txt")}
             fill_folder(home)
-            switch(cluster)
+            switch_wal(cluster)
             cluster.runtime.stop("backup")
             cluster.runtime.start(cluster.services()["backup"])
             wait_until(
@@ -104,7 +104,7 @@ def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, h
             up(cluster, Quiet())
             assert support.primary_of(cluster) == "db1"
             write(cluster, 1, 10)
-            take(cluster)
+            take_backup(cluster)
             fill(cluster, "db1")
             done = haop("-C", str(cluster.project.root), "restore", "--latest", "--yes")
             assert (done.code, "free some space" in done.err) == (1, True), done.err

@@ -22,7 +22,15 @@ from haop.errors import Refused
 from haop.operations.up import up
 from haop.project import load
 from tests import support
-from tests.backup.support import await_archived, flip, moment, repository, switch, take, with_repository
+from tests.backup.support import (
+    await_archived,
+    flip_byte,
+    repository,
+    switch_wal,
+    take_backup,
+    time_between_commits,
+    with_repository,
+)
 from tests.conftest import SOAK, require
 from tests.disks import fill_folder, no_disks, small_folder
 from tests.support import Quiet
@@ -47,8 +55,8 @@ class Moment:
 
 
 class History:
-    def __init__(self, cluster, haop, chance):
-        self.cluster, self.haop, self.chance = cluster, haop, chance
+    def __init__(self, cluster, haop, rng):
+        self.cluster, self.haop, self.rng = cluster, haop, rng
         self.moments, self.states, self.count = [], [], 0
         self.promised = 0  # the moments from this one on are younger than `keep`
         self.damaged = None  # the name of a segment or a backup
@@ -67,13 +75,13 @@ class History:
         )
         self.states.append(self.state())
 
-    def note(self):
-        self.moments.append(Moment(moment(), self.state(), tuple(self.states)))
+    def record_moment(self):
+        self.moments.append(Moment(time_between_commits(), self.state(), tuple(self.states)))
 
     def run(self, *arguments):
         return self.haop("-C", str(self.cluster.project.root), *arguments)
 
-    def excuse(self, wanted, message):
+    def assert_refusal_has_cause(self, wanted, message):
         """A refusal must name the corrupt file, unless the target time was pruned."""
         is_pruned = self.moments.index(wanted) < self.promised
         assert is_pruned or (self.damaged and self.damaged in message), message
@@ -89,27 +97,27 @@ class History:
             assert recovered(accept_loss=False) == wanted.state
         except Refused as refusal:
             print(f"  refused: {refusal.message}")
-            self.excuse(wanted, f"{refusal.message} {refusal.hint}")
+            self.assert_refusal_has_cause(wanted, f"{refusal.message} {refusal.hint}")
             if "--accept-loss" in refusal.hint:
                 assert recovered(accept_loss=True) in wanted.before
 
     def ddl(self):
-        statement = self.chance.choice(["TABLE t_{} ()", "DATABASE d_{}"]).format(self.count)
+        statement = self.rng.choice(["TABLE t_{} ()", "DATABASE d_{}"]).format(self.count)
         self.sql(f"CREATE {statement}")
         self.states.append(self.state())
-        self.note()
-        if self.chance.random() < 0.7:
+        self.record_moment()
+        if self.rng.random() < 0.7:
             self.sql(f"DROP {statement.removesuffix(' ()')}")
             self.states.append(self.state())
 
     def segment(self):
-        switch(self.cluster)
+        switch_wal(self.cluster)
 
     def changes(self):
-        take(self.cluster)
+        take_backup(self.cluster)
 
     def full(self):
-        take(self.cluster, full=True)
+        take_backup(self.cluster, full=True)
 
     def failover(self):
         self.cluster.runtime.kill(support.primary_of(self.cluster))
@@ -125,10 +133,10 @@ class History:
         self.cluster.runtime.start(self.cluster.services()["backup"])
 
     def restore(self):
-        wanted, before = self.chance.choice(self.moments), self.state()
+        wanted, before = self.rng.choice(self.moments), self.state()
         done = self.run("restore", "--to-time", wanted.time.isoformat(), "--yes")
         if done.code == 2:
-            self.excuse(wanted, done.err)
+            self.assert_refusal_has_cause(wanted, done.err)
             assert self.state() == before
         else:
             assert "\nrestored the state of" in f"\n{done.out}", done
@@ -140,12 +148,12 @@ class History:
         self.promised = len(self.moments)
 
     def rehearsal(self):
-        wanted, place = self.chance.choice(self.moments), self.cluster.project.root.with_name(f"copy-{self.count}")
+        wanted, place = self.rng.choice(self.moments), self.cluster.project.root.with_name(f"copy-{self.count}")
         done = self.run(
             "copy", str(place), "--yes", "--to-time", wanted.time.isoformat(), f"--first-port={support.free_ports(2)}"
         )
         if done.code == 2:
-            self.excuse(wanted, done.err)
+            self.assert_refusal_has_cause(wanted, done.err)
             return
         copy = Cluster.of(load(place))
         try:
@@ -156,7 +164,7 @@ class History:
 
     def settings(self):
         config = self.cluster.project.root / "haop.toml"
-        connections, prepared = self.chance.choice([50, 150]), self.chance.choice([0, 5])
+        connections, prepared = self.rng.choice([50, 150]), self.rng.choice([0, 5])
         lines = f"max_connections = {connections}\nmax_prepared_transactions = {prepared}\n"
         text = re.sub(r"(?m)^max_(connections|prepared_transactions) = .*\n", "", config.read_text())
         config.write_text(re.sub(r"(?m)^\[postgres\.parameters\].*\n", lambda line: line[0] + lines, text))
@@ -167,9 +175,9 @@ class History:
         self.write()  # a later commit proves that the archive covers the last moment
         await_archived(self.cluster)
         fillers = fill_folder(repository(self.cluster))
-        switch(self.cluster)
+        switch_wal(self.cluster)
         self.write()
-        self.check(self.chance.choice(self.moments))
+        self.check(self.rng.choice(self.moments))
         for filler in fillers:
             filler.unlink()
 
@@ -178,12 +186,12 @@ class History:
             return
         home = repository(self.cluster)
         files = sorted([*home.glob("backups/*/base.tar.*"), *home.glob("wal/*.zst"), *home.glob("wal/*.gz")])
-        file = self.chance.choice(files)
+        file = self.rng.choice(files)
         self.damaged = file.parent.name if file.name.startswith("base") else file.name[:24]
-        how = self.chance.choice(["flipped", "cut", "deleted"] if len(self.damaged) == 24 else ["flipped", "cut"])
+        how = self.rng.choice(["flipped", "cut", "deleted"] if len(self.damaged) == 24 else ["flipped", "cut"])
         print(f"  {how}: {file.relative_to(home)}")
         if how == "flipped":
-            flip(file, file.stat().st_size // 2)
+            flip_byte(file, file.stat().st_size // 2)
         elif how == "cut":
             os.truncate(file, file.stat().st_size // 2)
         else:
@@ -194,8 +202,8 @@ class History:
 @pytest.mark.soak
 @pytest.mark.parametrize(("seed", "length"), SEEDS)
 def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
-    chance = random.Random(seed)
-    events = chance.choices(EVENTS, k=length)
+    rng = random.Random(seed)
+    events = rng.choices(EVENTS, k=length)
     with ExitStack() as stack:
         if "full_disk" in events:
             if problem := no_disks():
@@ -203,13 +211,13 @@ def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, 
             stack.enter_context(small_folder(folder / "backups"))
         made = support.make_project(folder / "shop", postgres=require(15 if SOAK and seed % 2 else 18))
         cluster = with_repository(made, folder / "backups", 'times = []\nkeep = "1s"\naccept_same_disk = true')
-        history = History(stack.enter_context(support.running(cluster)), haop, chance)
+        history = History(stack.enter_context(support.running(cluster)), haop, rng)
         history.write()
         for event in ("full", *events):
             print(event)
             getattr(history, event)()
             history.write()
-            history.note()
+            history.record_moment()
             await_archived(history.cluster)
         for wanted in history.moments:
             print(f"moment {history.moments.index(wanted)}")

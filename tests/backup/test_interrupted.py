@@ -14,7 +14,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, repository, take, write
+from tests.backup.support import archived, await_archived, repository, take_backup, write
 from tests.conftest import SEED
 from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
 from tests.findings import assert_outcome, backup_disk
@@ -24,11 +24,11 @@ from tests.findings import assert_outcome, backup_disk
 def shared(runtime: str) -> Iterator[Cluster]:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
-def copies(cluster: Cluster) -> str:
+def restore_leftovers(cluster: Cluster) -> str:
     """The processes and data directories that a restore has left behind."""
     home = 'cd "$(dirname "$PGDATA")"; ls -d *.restored || true'
     left = "".join(support.by_hand(cluster, node.name, home) for node in cluster.project.spec.nodes)
@@ -46,16 +46,16 @@ def programs(cluster: Cluster, name: str) -> list[psutil.Process]:
 
 
 def test_killed_test_restore_leaves_no_stopped_process() -> None:
-    with archived("local") as cluster, ThreadPoolExecutor() as beside:
-        info = repository(cluster) / "backups" / f"{take(cluster)}.info"
+    with archived("local") as cluster, ThreadPoolExecutor() as pool:
+        info = repository(cluster) / "backups" / f"{take_backup(cluster)}.info"
         *before, _, ended = info.read_text().split()
         info.write_text(" ".join([*before, "300000", ended]) + "\n")  # a small backup is not throttled
-        running = beside.submit(BackupService.of(cluster).run, "try")
+        running = pool.submit(BackupService.of(cluster).run, "try")
         wait_until(
             lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "tar")),
             deadline=60,
             pause=0,
-            waiting_for="a slice to end",
+            waiting_for="the throttle to stop tar",
         )
         (copy,) = programs(cluster, "tar")
         script = copy.parent()
@@ -94,9 +94,9 @@ def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
 def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(shared, haop, repetition):
-    chance = random.Random(f"{SEED} {repetition}")
+    rng = random.Random(f"{SEED} {repetition}")
     command, latest = (DRILL, DRILL_ENDS) if repetition % 2 else (RESTORE, VERIFIED)
-    number, instant = chance.choice([signal.SIGKILL, signal.SIGINT]), Timer(chance.uniform(0.5, 7))
+    number, instant = rng.choice([signal.SIGKILL, signal.SIGINT]), Timer(rng.uniform(0.5, 7))
     interrupt_and_recover(shared, haop, command, latest, number=number, sooner=instant)
 
 
@@ -111,4 +111,4 @@ def interrupt_and_recover(cluster, haop, command, at, **how):
     interrupt((*where, *command, "--yes"), at, **how)
     assert_outcome(when_unlocked(haop, *where, "up", "--yes"), cluster, backup_disk(cluster))
     assert rows() == before
-    wait_until(lambda: not copies(cluster), deadline=30, pause=0.5, waiting_for="the copy to be gone")
+    wait_until(lambda: not restore_leftovers(cluster), deadline=30, pause=0.5, waiting_for="the copy to be gone")

@@ -14,7 +14,7 @@ from haop.cluster import Cluster
 from haop.model.config.table import Table
 from haop.project import load
 from tests import support
-from tests.backup.support import archived, repository, take, with_repository
+from tests.backup.support import archived, repository, take_backup, with_repository
 
 
 def set_keep(cluster, keep):
@@ -82,8 +82,8 @@ def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
 def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):
     with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
         root, home = str(clear.project.root), repository(clear)
-        first = take(clear, full=True)
-        take(clear, full=True)
+        first = take_backup(clear, full=True)
+        take_backup(clear, full=True)
         (abandoned := home / "abandoned" / "old").mkdir(parents=True)
         for path in (abandoned.parent, abandoned):
             os.chown(path, home.stat().st_uid, home.stat().st_gid)

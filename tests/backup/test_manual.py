@@ -12,7 +12,14 @@ import pytest
 
 from haop.backup import commands as backup
 from tests import support
-from tests.backup.support import await_archived, compressed, ended_afterwards, moment, switch, with_repository
+from tests.backup.support import (
+    await_archived,
+    await_compressed,
+    cleaned_up,
+    switch_wal,
+    time_between_commits,
+    with_repository,
+)
 
 DOCS = Path(__file__).parents[2] / "docs"
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page's placeholders
@@ -71,132 +78,132 @@ class Operator:
         self.type("psql", "-c", statement)
 
     def order(self, number):
-        ask(self.cluster, f"INSERT INTO public.orders VALUES ({number})")
+        query(self.cluster, f"INSERT INTO public.orders VALUES ({number})")
         await_archived(self.cluster)
 
     def note_the_time(self):
-        self.values[TIME] = moment().astimezone().strftime("%Y-%m-%d %H:%M:%S.%f")
+        self.values[TIME] = time_between_commits().astimezone().strftime("%Y-%m-%d %H:%M:%S.%f")
 
     def lose_all_nodes(self):
         self.type("down", "--volumes", "--yes")
 
 
-def ask(cluster, statement):
+def query(cluster, statement):
     return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
 
 
 def orders(cluster):
-    return [number for (number,) in ask(cluster, "SELECT id FROM public.orders ORDER BY id")]
+    return [number for (number,) in query(cluster, "SELECT id FROM public.orders ORDER BY id")]
 
 
-def set_up(you):
-    assert "no backup can be restored" in you.follow("up", code=3)  # 0 with a schedule, which this test turns off
-    you.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
-    you.follow("backup")
-    assert "can be restored" in you.follow("backup list")
-    you.follow("drill restore", answer="shop")
+def set_up(operator):
+    assert "no backup can be restored" in operator.follow("up", code=3)  # 0 with a schedule, which this test turns off
+    operator.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
+    operator.follow("backup")
+    assert "can be restored" in operator.follow("backup list")
+    operator.follow("drill restore", answer="shop")
 
 
-def lose_some_wal(you):
-    you.order(2)
-    switch(you.cluster)
-    you.order(-1)
-    lost = switch(you.cluster)
-    you.order(-2)
-    switch(you.cluster)
-    you.order(-3)
-    compressed(you.cluster, lost).unlink()
-    assert lost in you.follow("backup verify", code=3)
-    assert "--accept-loss" in you.type("restore", "--latest", code=2)
-    you.follow("restore --latest --accept-loss", answer="shop")
-    assert orders(you.cluster) == [1, 2]
+def lose_some_wal(operator):
+    operator.order(2)
+    switch_wal(operator.cluster)
+    operator.order(-1)
+    lost = switch_wal(operator.cluster)
+    operator.order(-2)
+    switch_wal(operator.cluster)
+    operator.order(-3)
+    await_compressed(operator.cluster, lost).unlink()
+    assert lost in operator.follow("backup verify", code=3)
+    assert "--accept-loss" in operator.type("restore", "--latest", code=2)
+    operator.follow("restore --latest --accept-loss", answer="shop")
+    assert orders(operator.cluster) == [1, 2]
 
 
-def drop_a_table(you):
-    you.note_the_time()
-    you.sql("DROP TABLE orders")
-    printed = you.follow("restore --table")
-    you.sql(re.search(r"move it back: +(.*)", printed)[1])
-    you.sql(re.search(r"DROP SCHEMA .*", printed)[0])
-    assert orders(you.cluster) == [1, 2]
+def drop_a_table(operator):
+    operator.note_the_time()
+    operator.sql("DROP TABLE orders")
+    printed = operator.follow("restore --table")
+    operator.sql(re.search(r"move it back: +(.*)", printed)[1])
+    operator.sql(re.search(r"DROP SCHEMA .*", printed)[0])
+    assert orders(operator.cluster) == [1, 2]
 
 
-def go_back(you):
-    you.order(3)
-    you.note_the_time()
-    you.order(-4)
-    assert "plan: " in you.follow("restore --to-time")
-    assert orders(you.cluster) == [-4, 1, 2, 3]
-    you.follow("restore --to-time", answer="shop")
-    assert orders(you.cluster) == [1, 2, 3]
+def restore_to_time(operator):
+    operator.order(3)
+    operator.note_the_time()
+    operator.order(-4)
+    assert "plan: " in operator.follow("restore --to-time")
+    assert orders(operator.cluster) == [-4, 1, 2, 3]
+    operator.follow("restore --to-time", answer="shop")
+    assert orders(operator.cluster) == [1, 2, 3]
 
 
-def risk_a_change(you):
-    you.order(4)
-    you.follow("restore-point")
-    you.order(-5)
-    you.follow("restore --to-name", answer="shop")
-    assert orders(you.cluster) == [1, 2, 3, 4]
-    you.values[BACKUP] = re.search(r"backup (\d{8}T\d{6}Z)", you.type("backup"))[1]
-    you.follow("backup keep")
-    assert [each.id for each in backup.contents(you.cluster).backups if each.kept] == [you.values[BACKUP]]
-    you.order(-6)
-    you.follow("restore --to-name", answer="shop")
-    assert orders(you.cluster) == [1, 2, 3, 4]
-    you.follow("backup unkeep")
-    assert not any(each.kept for each in backup.contents(you.cluster).backups)
+def use_restore_points(operator):
+    operator.order(4)
+    operator.follow("restore-point")
+    operator.order(-5)
+    operator.follow("restore --to-name", answer="shop")
+    assert orders(operator.cluster) == [1, 2, 3, 4]
+    operator.values[BACKUP] = re.search(r"backup (\d{8}T\d{6}Z)", operator.type("backup"))[1]
+    operator.follow("backup keep")
+    assert [each.id for each in backup.contents(operator.cluster).backups if each.kept] == [operator.values[BACKUP]]
+    operator.order(-6)
+    operator.follow("restore --to-name", answer="shop")
+    assert orders(operator.cluster) == [1, 2, 3, 4]
+    operator.follow("backup unkeep")
+    assert not any(each.kept for each in backup.contents(operator.cluster).backups)
 
 
-def lose_the_cluster(you):
-    you.order(5)
-    you.lose_all_nodes()
-    assert you.values[BACKUP] in you.follow("backup list")
-    you.follow("up --from-backup")
-    assert orders(you.cluster) == [1, 2, 3, 4, 5]
-    you.order(6)
-    you.note_the_time()
-    you.order(-7)
-    you.lose_all_nodes()
-    you.follow("up --from-backup --to-time")
-    assert orders(you.cluster) == [1, 2, 3, 4, 5, 6]
-    you.order(7)
-    you.lose_all_nodes()
-    you.follow("up --from-backup --line")
-    assert orders(you.cluster) == [1, 2, 3, 4, 5, 6, 7]
+def lose_the_cluster(operator):
+    operator.order(5)
+    operator.lose_all_nodes()
+    assert operator.values[BACKUP] in operator.follow("backup list")
+    operator.follow("up --from-backup")
+    assert orders(operator.cluster) == [1, 2, 3, 4, 5]
+    operator.order(6)
+    operator.note_the_time()
+    operator.order(-7)
+    operator.lose_all_nodes()
+    operator.follow("up --from-backup --to-time")
+    assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6]
+    operator.order(7)
+    operator.lose_all_nodes()
+    operator.follow("up --from-backup --line")
+    assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6, 7]
 
 
-def copy_for_staging(you):
-    you.values[PORT] = str(support.free_ports(2))
-    staging = you.cluster.project.root.with_name("staging")
+def copy_for_staging(operator):
+    operator.values[PORT] = str(support.free_ports(2))
+    staging = operator.cluster.project.root.with_name("staging")
     try:
-        you.follow("copy ../staging")
+        operator.follow("copy ../staging")
     finally:
         if (staging / "haop.toml").exists():
-            with ended_afterwards(staging) as copy:
-                assert orders(copy) == orders(you.cluster)
+            with cleaned_up(staging) as copy:
+                assert orders(copy) == orders(operator.cluster)
     assert staging.exists()
 
 
-def rebuild_a_standby(you):
-    assert "copied the primary" not in you.follow("rebuild db2 --from-backup", answer="y")
+def rebuild_a_standby(operator):
+    assert "copied the primary" not in operator.follow("rebuild db2 --from-backup", answer="y")
     count = "SELECT count(*) FROM public.orders"
-    assert support.sql(you.cluster, "db2", count, database="shop") == [(7,)]
+    assert support.sql(operator.cluster, "db2", count, database="shop") == [(7,)]
 
 
 def test_documented_backup_commands_work(folder):
     with support.running(support.make_project(folder / "shop")) as before:
         with_repository(before, folder / "backups", "times = []\naccept_same_disk = true")
-        with ended_afterwards(before.project.root) as cluster:
-            you = Operator(cluster)
-            set_up(you)
-            lose_some_wal(you)
-            drop_a_table(you)
-            go_back(you)
-            risk_a_change(you)
-            lose_the_cluster(you)
-            copy_for_staging(you)
-            rebuild_a_standby(you)
-            assert you.left == [], "run these recipes here, or list them in ELSEWHERE"
+        with cleaned_up(before.project.root) as cluster:
+            operator = Operator(cluster)
+            set_up(operator)
+            lose_some_wal(operator)
+            drop_a_table(operator)
+            restore_to_time(operator)
+            use_restore_points(operator)
+            lose_the_cluster(operator)
+            copy_for_staging(operator)
+            rebuild_a_standby(operator)
+            assert operator.left == [], "run these recipes here, or list them in ELSEWHERE"
 
 
 @pytest.mark.quick

@@ -28,14 +28,14 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import (
     archived,
     await_archived,
-    ended_afterwards,
-    moment,
+    cleaned_up,
     repository,
-    restored,
+    restored_rows,
     rows,
     second_project,
-    switch,
-    take,
+    switch_wal,
+    take_backup,
+    time_between_commits,
     write,
 )
 from tests.conftest import REQUIRED, Haop
@@ -65,7 +65,7 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
     """Two nodes with backups. `[offsite]` is configured, but its service is not started."""
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
         config.write_text(
             f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{next(_COUNT)}"\nendpoint = "{store.url}"\n'
@@ -79,11 +79,11 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
             support.end(again)
 
 
-def begin_copying(haop, cluster):
+def start_offsite(haop, cluster):
     assert_outcome(haop("-C", str(cluster.project.root), "up", "--yes"), cluster, backup_disk(cluster))
 
 
-def copied(cluster: Cluster, *, fails: bool = False) -> Health:
+def sync_offsite(cluster: Cluster, *, fails: bool = False) -> Health:
     """Force an offsite copy, which otherwise runs once a minute; return the backup service's health."""
     found = repository(cluster)
     for path in found.glob("offsite.*"):
@@ -105,7 +105,7 @@ def copied(cluster: Cluster, *, fails: bool = False) -> Health:
     return BackupService.of(cluster).read().health
 
 
-def place_of(cluster: Cluster) -> str:
+def store_path(cluster: Cluster) -> str:
     offsite = cluster.project.spec.sidecars["offsite"]
     assert isinstance(offsite, Offsite)
     return offsite.store
@@ -114,12 +114,12 @@ def place_of(cluster: Cluster) -> str:
 @pytest.mark.core
 def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
-    begin_copying(haop, shop)
-    take(shop)  # an incremental backup, so the restore also needs its parent
+    start_offsite(haop, shop)
+    take_backup(shop)  # an incremental backup, so the restore also needs its parent
     write(shop, 11, 20)
     await_archived(shop)
-    assert copied(shop).copied
-    for name, content in store.contents(place_of(shop)).items():
+    assert sync_offsite(shop).copied
+    for name, content in store.contents(store_path(shop)).items():
         assert "wal" not in name
         assert not re.search(b"ledger|system_identifier", content)
     assert haop(*where, "down", "--volumes", "--yes").code == 0
@@ -132,12 +132,12 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
     write(again, 21, 21)
     await_archived(again)
-    take(again)
-    assert restored(again, Target()) == {*range(1, 22)}
-    assert copied(again).copied
+    take_backup(again)
+    assert restored_rows(again, Target()) == {*range(1, 22)}
+    assert sync_offsite(again).copied
 
 
-def lose_the_machine(haop, cluster):
+def lose_all_disks(haop, cluster):
     assert haop("-C", str(cluster.project.root), "down", "--volumes", "--yes").code == 0
     shutil.rmtree(repository(cluster))
     repository(cluster).mkdir()
@@ -146,19 +146,19 @@ def lose_the_machine(haop, cluster):
 @pytest.mark.every_engine
 def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop):
     where = ("-C", str(shop.project.root))
-    begin_copying(haop, shop)
-    early = moment()
+    start_offsite(haop, shop)
+    early = time_between_commits()
     write(shop, 11, 20)
-    take(shop, full=True)
+    take_backup(shop, full=True)
     write(shop, 21, 30)
     assert haop(*where, "restore-point", "good").code == 0
     support.sql(shop, support.primary_of(shop), "DELETE FROM ledger", database="shop")
-    newest = take(shop, full=True)
+    newest = take_backup(shop, full=True)
     await_archived(shop)
-    copied(shop)
-    lose_the_machine(haop, shop)
+    sync_offsite(shop)
+    lose_all_disks(haop, shop)
     store.bucket.objects.all().delete()  # object lock keeps the versions
-    assert store.contents(place_of(shop)) == {}
+    assert store.contents(store_path(shop)) == {}
 
     (line,) = json.loads(haop(*where, "backup", "list", "--offsite", "--json").out)["lines"]
     assert (line["backups"][-1]["id"], [each["name"] for each in line["restore_points"]]) == (newest, ["good"])
@@ -167,103 +167,103 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 31)}
     write(again, 31, 31)
-    assert restored(again, Target(time=early)) == {*range(1, 11)}
-    assert restored(again, Target()) == {*range(1, 32)}
-    assert copied(again).copied
+    assert restored_rows(again, Target(time=early)) == {*range(1, 11)}
+    assert restored_rows(again, Target()) == {*range(1, 32)}
+    assert sync_offsite(again).copied
 
 
 def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     where = ("-C", str(shop.project.root))
-    begin_copying(haop, shop)
-    copied(shop)
-    before = store.contents(place_of(shop))
+    start_offsite(haop, shop)
+    sync_offsite(shop)
+    before = store.contents(store_path(shop))
     with second_project(shop, repository(shop).with_name("second-backups")) as rehearsal:
         haop("-C", str(rehearsal.project.root), "up", "--from-backup", "--yes")
         write(rehearsal, -1, -1)
-        switch(rehearsal)
-        take(rehearsal)
-        copied(rehearsal)
-    after = store.contents(place_of(shop))
+        switch_wal(rehearsal)
+        take_backup(rehearsal)
+        sync_offsite(rehearsal)
+    after = store.contents(store_path(shop))
     assert len(after) > len(before)
     write(shop, 11, 20)
     await_archived(shop)
-    copied(shop)
+    sync_offsite(shop)
     assert "offsite-second-writer" in {finding.code for finding in status.observe(shop).findings}
 
-    lose_the_machine(haop, shop)
+    lose_all_disks(haop, shop)
     done = haop(*where, "up", "--from-backup")
     assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
     done = haop(*where, "up", "--from-backup", "--yes")
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 21)}
-    copied(again)
-    lose_the_machine(haop, again)
+    sync_offsite(again)
+    lose_all_disks(haop, again)
     done = haop(*where, "up", "--from-backup")  # the earlier choice of the line is remembered
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
 
 
 def test_second_offsite_writer_starts_a_new_line(shop, store, haop):
     """Simulates a cloned virtual machine, which still has an earlier writer token."""
-    begin_copying(haop, shop)
-    copied(shop)
+    start_offsite(haop, shop)
+    sync_offsite(shop)
     memory = repository(shop) / "offsite.line"
     earlier = memory.read_text()
-    copied(shop)
+    sync_offsite(shop)
     shop.runtime.stop("offsite")
-    before = store.contents(place_of(shop))
+    before = store.contents(store_path(shop))
     memory.write_text(earlier)
     write(shop, 11, 11)
-    switch(shop)
-    copied(shop)
-    after = store.contents(place_of(shop))
+    switch_wal(shop)
+    sync_offsite(shop)
+    after = store.contents(store_path(shop))
     assert {name: after[name] for name in before} == before
     lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
     assert [len(line["backups"]) for line in lines] == [1, 1]
 
 
 def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
-    begin_copying(haop, shop)
-    copied(shop)
+    start_offsite(haop, shop)
+    sync_offsite(shop)
     assert haop("-C", str(shop.project.root), "down").code == 0
-    before, place = store.contents(place_of(shop)), shop.project.root.with_name(f"rehearsal-{os.getpid()}")
+    before, place = store.contents(store_path(shop)), shop.project.root.with_name(f"rehearsal-{os.getpid()}")
     done = haop("-C", str(shop.project.root), "copy", str(place), "--offsite", f"--first-port={support.free_ports(2)}")
-    with ended_afterwards(place) as copy:
+    with cleaned_up(place) as copy:
         assert (done.code, rows(copy)) == (0, {*range(1, 11)}), done
-        assert store.contents(place_of(shop)) == before
+        assert store.contents(store_path(shop)) == before
         files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
         assert [path for path in files if KEY.encode() in path.read_bytes()] == []
         assert not (copy.project.state / "fetched").exists()
 
 
 def test_emptied_offsite_store_is_refilled(shop, store, haop):
-    begin_copying(haop, shop)
-    copied(shop)
+    start_offsite(haop, shop)
+    sync_offsite(shop)
     store.bucket.object_versions.delete()
-    switch(shop)
+    switch_wal(shop)
 
     def backups():
         lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
         return [(line["line"], len(line["backups"])) for line in lines]
 
     wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
-    assert copied(shop).copied, "also after a restart"
+    assert sync_offsite(shop).copied, "also after a restart"
 
 
 def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:
     env = shop.project.root / ".env"
-    begin_copying(haop, shop)
+    start_offsite(haop, shop)
     store.fault = 500
-    assert "InternalError" in (copied(shop, fails=True).uncopied or "")
+    assert "InternalError" in (sync_offsite(shop, fails=True).uncopied or "")
     write(shop, 50, 50)
     store.fault, store.clock_ahead = None, timedelta(hours=1)
-    assert "RequestTimeTooSkewed" in (copied(shop, fails=True).uncopied or "")
+    assert "RequestTimeTooSkewed" in (sync_offsite(shop, fails=True).uncopied or "")
     store.clock_ahead = timedelta()
     right = env.read_text()
     env.write_text(right.replace(KEY, "another"))
-    assert "SignatureDoesNotMatch" in (copied(Cluster.of(load(shop.project.root)), fails=True).uncopied or "")
+    assert "SignatureDoesNotMatch" in (sync_offsite(Cluster.of(load(shop.project.root)), fails=True).uncopied or "")
     env.write_text(right)
-    found = copied(Cluster.of(load(shop.project.root)))
+    found = sync_offsite(Cluster.of(load(shop.project.root)))
     assert (found.uncopied, found.copied is not None) == (None, True)
 
 
@@ -271,58 +271,58 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
-    begin_copying(haop, cluster)
-    copied(cluster)
+    start_offsite(haop, cluster)
+    sync_offsite(cluster)
     (first,) = {path.stem for path in (home / "backups").glob("*.info")}
-    before = store.contents(place_of(cluster)).keys()
-    take(cluster, full=True)
-    copied(cluster)
-    assert store.contents(place_of(cluster)).keys() > before
+    before = store.contents(store_path(cluster)).keys()
+    take_backup(cluster, full=True)
+    sync_offsite(cluster)
+    assert store.contents(store_path(cluster)).keys() > before
     assert backup.prune(BackupService.of(cluster), lambda _: None) == [first]
-    copied(cluster)
-    removed = before - store.contents(place_of(cluster)).keys()
+    sync_offsite(cluster)
+    removed = before - store.contents(store_path(cluster)).keys()
     assert len(removed) >= 2  # the backup and its .info; perhaps WAL
-    before = store.contents(place_of(cluster)).keys()
+    before = store.contents(store_path(cluster)).keys()
     for part in ("backups", "wal"):
         for path in (home / part).iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
-    copied(cluster)
-    assert store.contents(place_of(cluster)).keys() >= before
+    sync_offsite(cluster)
+    assert store.contents(store_path(cluster)).keys() >= before
 
 
 def test_offsite_copy_works_without_delete_permission(shop: Cluster, store: Store, haop: Haop) -> None:
     config = shop.project.root / "haop.toml"
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
     cluster = Cluster.of(load(shop.project.root))
-    begin_copying(haop, cluster)
-    copied(cluster)
-    before = store.contents(place_of(cluster)).keys()
-    take(cluster, full=True)
+    start_offsite(haop, cluster)
+    sync_offsite(cluster)
+    before = store.contents(store_path(cluster)).keys()
+    take_backup(cluster, full=True)
     prune = partial(backup.prune, BackupService.of(cluster), lambda _: None)
     assert wait_until(prune, deadline=30, pause=0.5, waiting_for="the first backup to be older than a second")
     store.keeps = True
-    copied(cluster)
-    assert store.contents(place_of(cluster)).keys() > before
+    sync_offsite(cluster)
+    assert store.contents(store_path(cluster)).keys() > before
 
 
 def test_truncated_offsite_upload_is_repeated(shop: Cluster, store: Store, haop: Haop) -> None:
-    begin_copying(haop, shop)
-    copied(shop)
-    before = store.contents(place_of(shop))
+    start_offsite(haop, shop)
+    sync_offsite(shop)
+    before = store.contents(store_path(shop))
     whole = max(before, key=lambda name: len(before[name]))
     (info,) = {name for name in before if name.rpartition("/")[0] == whole.rsplit("/", 2)[0]}
     store.bucket.Object(whole).put(Body=before[whole][:10000])
     store.bucket.Object(info).delete()
-    copied(shop)
-    after = store.contents(place_of(shop))
+    sync_offsite(shop)
+    after = store.contents(store_path(shop))
     assert info in after
     assert len(after[whole]) > 0.9 * len(before[whole])
 
 
 def test_bucket_of_another_cluster_is_not_modified(shop: Cluster, store: Store, haop: Haop) -> None:
-    begin_copying(haop, shop)
-    copied(shop)
-    before = store.contents(place_of(shop))
+    start_offsite(haop, shop)
+    sync_offsite(shop)
+    before = store.contents(store_path(shop))
     Path(repository(shop), "system_identifier").write_text("7\n")
-    assert "the backups of another cluster" in (copied(shop, fails=True).uncopied or "")
-    assert store.contents(place_of(shop)) == before
+    assert "the backups of another cluster" in (sync_offsite(shop, fails=True).uncopied or "")
+    assert store.contents(store_path(shop)) == before

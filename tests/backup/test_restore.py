@@ -13,7 +13,7 @@ from haop.operations import status
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, restored, take, write
+from tests.backup.support import archived, await_archived, restored_rows, take_backup, write
 from tests.conftest import Haop, only_local
 from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
@@ -23,18 +23,18 @@ from tests.support import Quiet
 def shared(runtime: str) -> Iterator[Cluster]:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
-def ask(cluster: Cluster, statement: str) -> list[tuple[object, ...]]:
+def query(cluster: Cluster, statement: str) -> list[tuple[object, ...]]:
     return support.sql(cluster, support.primary_of(cluster), statement, database="shop")
 
 
 def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
-    before = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
-    for arguments, code, said in (
+    before = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
+    for arguments, code, message in (
         (("restore",), 2, "restore to which moment?"),
         (("restore", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
         (("restore", "--to-time", "yesterday"), 2, "cannot read 'yesterday'"),
@@ -45,9 +45,9 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
         (("backup", "keep", "20010101T000000Z"), 1, "there is no backup 20010101T000000Z"),
     ):
         done = haop(*where, *arguments)
-        assert (done.code, said in done.err) == (code, True), (arguments, done)
+        assert (done.code, message in done.err) == (code, True), (arguments, done)
         assert "Traceback" not in done.err
-    assert ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
+    assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
 
 
 @pytest.mark.core("local", "compose")
@@ -57,19 +57,19 @@ def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop
     write(shared, 50, 60)
     plan = haop(*where, "restore", "--to-name", "good", "--dry-run")
     assert (plan.code, "clone the other nodes again" in plan.out) == (0, True)
-    assert (50,) in ask(shared, "SELECT id FROM ledger")
+    assert (50,) in query(shared, "SELECT id FROM ledger")
     done = haop(*where, "restore", "--to-name", "good", "--yes")
     assert_outcome(done, shared, backup_disk(shared))
-    assert ask(shared, "SELECT count(*) FROM ledger") == [(10,)]
+    assert query(shared, "SELECT count(*) FROM ledger") == [(10,)]
     write(shared, 70, 70)
     await_archived(shared)
-    assert restored(shared, Target()) == {*range(1, 11), 70}
+    assert restored_rows(shared, Target()) == {*range(1, 11), 70}
     (kept,) = support.by_hand(shared, support.primary_of(shared), 'ls -d "$PGDATA".before-*').split()
     assert f"rm -rf {kept}" in done.out
     assert not [f for f in status.observe(shared).findings if f.node in {"db1", "db2"}]
 
 
-class Impatient(Quiet):
+class InterruptAfterStart(Quiet):
     """Raises KeyboardInterrupt when the cluster has started on the restored data."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
@@ -82,7 +82,7 @@ def test_interrupted_restore_reports_which_data_are_in_place(shared: Cluster) ->
     restoring = Restoring(shared, plan(shared, Target(), Quiet()))
     assert restoring.interrupted == "nothing was changed"
     with pytest.raises(KeyboardInterrupt):
-        restoring.run(Impatient(), lambda _: True)
+        restoring.run(InterruptAfterStart(), lambda _: True)
     assert restoring.interrupted.startswith("the restored data are in place")
     up(shared, Quiet())
     await_archived(shared)
@@ -93,7 +93,7 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     where = ("-C", str(shared.project.root))
 
     def now() -> str:
-        (row,) = ask(shared, "SELECT clock_timestamp()::text")
+        (row,) = query(shared, "SELECT clock_timestamp()::text")
         return str(row[0])
 
     def segment() -> None:
@@ -111,24 +111,24 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     assert_outcome(haop(*where, "restore", "--to-time", early, "--yes"), shared, backup_disk(shared))
     write(shared, 1004, 1004)
     await_archived(shared)
-    assert {1001, 1004} == {row for row in restored(shared, Target()) if row > 1000}
-    assert ask(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1004,)]
+    assert {1001, 1004} == {row for row in restored_rows(shared, Target()) if row > 1000}
+    assert query(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1004,)]
     done = haop(*where, "restore", "--table", "ledger", "--to-time", late)
     assert done.code == 0, done.err
     schema = done.out.split(".")[0]
-    assert ask(shared, f"SELECT id FROM {schema}.ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
+    assert query(shared, f"SELECT id FROM {schema}.ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
     done = haop(*where, "restore", "--to-name", "late", "--yes")
     assert_outcome(done, shared, backup_disk(shared))
-    assert ask(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
+    assert query(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
     write(shared, 1005, 1005)
     await_archived(shared)
-    assert {1001, 1002, 1005} == {row for row in restored(shared, Target()) if row > 1000}
-    take(shared)
+    assert {1001, 1002, 1005} == {row for row in restored_rows(shared, Target()) if row > 1000}
+    take_backup(shared)
 
 
 def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     up(shared, Quiet())
-    take(shared)
+    take_backup(shared)
     write(shared, 3000, 3000)
     standby = support.standby_of(shared)
     done = haop("-C", str(shared.project.root), "rebuild", standby, "--from-backup", "--yes")
@@ -146,15 +146,15 @@ def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
 def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         write(cluster, 11, 20)
         await_archived(cluster)
         where = ("-C", str(cluster.project.root))
         refused = haop(*where, "up", "--from-backup")
         assert (refused.code, "db1 and db2 already have data" in refused.err) == (2, True)
         assert haop(*where, "down", "--volumes", "--yes").code == 0
-        beside = haop(*where, "up", "--yes")
-        assert (beside.code, "haop up --from-backup" in beside.err) == (2, True)
+        plain_up = haop(*where, "up", "--yes")
+        assert (plain_up.code, "haop up --from-backup" in plain_up.err) == (2, True)
         env = cluster.project.root / ".env"
         env.write_text(re.sub(r"(?m)^POSTGRES_PASSWORD=.*$", "POSTGRES_PASSWORD=another", env.read_text()))
         done = haop(*where, "up", "--from-backup", "--yes")

@@ -13,8 +13,8 @@ from haop.errors import BadConfiguration
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, rows, take, write
-from tests.backup.test_offsite import copied, docker_bridge, lose_the_machine
+from tests.backup.support import archived, await_archived, rows, take_backup, write
+from tests.backup.test_offsite import docker_bridge, lose_all_disks, sync_offsite
 from tests.conftest import REQUIRED
 
 
@@ -60,7 +60,7 @@ def server(runtime, folder):
 def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
     with archived(runtime) as made:
         write(made, 1, 10)
-        take(made)
+        take_backup(made)
         config, env = made.project.root / "haop.toml", made.project.root / ".env"
         env.write_text(f'{env.read_text()}OFFSITE_KEY="{(folder / "user").read_text()}"\nOFFSITE_PASSWORD=to open it\n')
         table = f'{config.read_text()}\n[offsite]\nstore = "sftp://{server}{folder}/store"\n'
@@ -75,15 +75,15 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
         cluster = pinned(new_key(folder / "other"))
         try:
             haop("-C", str(cluster.project.root), "up", "--yes")
-            assert "the host has another key than offsite.host_key" in copied(cluster, fails=True).uncopied
+            assert "the host has another key than offsite.host_key" in sync_offsite(cluster, fails=True).uncopied
             assert not (folder / "store").exists()
 
             cluster = pinned((folder / "host.pub").read_text().strip())
             write(cluster, 11, 20)
             await_archived(cluster)
             haop("-C", str(cluster.project.root), "up", "--yes")
-            copied(cluster)
-            lose_the_machine(haop, cluster)
+            sync_offsite(cluster)
+            lose_all_disks(haop, cluster)
             done = haop("-C", str(cluster.project.root), "up", "--from-backup", "--yes")
             assert rows(Cluster.of(cluster.project)) == {*range(1, 21)}, done
         finally:

@@ -16,17 +16,17 @@ from tests.guard.conftest import await_primary, await_watching
 
 _SECONDS = 3600 if os.environ.get("HAOP_SOAK") else 30
 _RENEWED = 300  # seconds: see `tend` in backup_wal.sh
-_ROOM = 2**26  # bytes: four segments
+_ALLOWED_BYTES = 2**26  # bytes: four segments
 _MESSAGE = "SELECT pg_logical_emit_message(false, 'load', repeat('x', 300000))"
-_HELD = """
+_RETAINED = """
     SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn() ELSE pg_current_wal_lsn() END
         - restart_lsn)::bigint
     FROM pg_replication_slots WHERE slot_name = 'haop_archive'"""
 
 
-def held(cluster: Cluster, node: str) -> int:
+def retained_bytes(cluster: Cluster, node: str) -> int:
     """Bytes of WAL that the archive's slot retains on this node; 0 without a slot."""
-    return max((int(str(row[0] or 0)) for row in support.sql(cluster, node, _HELD)), default=0)
+    return max((int(str(row[0] or 0)) for row in support.sql(cluster, node, _RETAINED)), default=0)
 
 
 def end_of_wal(cluster: Cluster, primary: str) -> int:
@@ -39,14 +39,18 @@ def fail_over(cluster: Cluster, primary: str) -> None:
     cluster.runtime.kill(primary)
     new = await_primary(cluster, but=primary)
     await_archived(cluster)
-    wait_until(lambda: held(cluster, new) < _ROOM, deadline=60, waiting_for="the slot of the new primary to move")
+    wait_until(
+        lambda: retained_bytes(cluster, new) < _ALLOWED_BYTES,
+        deadline=60,
+        waiting_for="the slot of the new primary to move",
+    )
     wait_until(lambda: cluster.engine.observe().streams(primary), deadline=120, waiting_for="the old primary to stream")
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(_SECONDS + 600)
 def test_archive_slots_retain_little_wal_under_load_and_failovers(runtime: str) -> None:
-    chance, written, most = random.Random(SEED), list[tuple[float, int]](), dict[str, int]()
+    rng, written, most = random.Random(SEED), list[tuple[float, int]](), dict[str, int]()
     with archived(runtime, nodes=3, durability="sync", guard=True) as cluster:
         await_watching(cluster)
         begun = time.monotonic()
@@ -57,14 +61,14 @@ def test_archive_slots_retain_little_wal_under_load_and_failovers(runtime: str) 
                 support.sql(cluster, primary, _MESSAGE)
                 written.append((now, end := end_of_wal(cluster, primary)))
                 before = next(position for at, position in written if at > now - _RENEWED - 60)
-                allowed = _ROOM + end - before
+                allowed = _ALLOWED_BYTES + end - before
                 for node in cluster.engine.observe().reachable:
-                    most[node.name] = max(most.get(node.name, 0), found := held(cluster, node.name))
+                    most[node.name] = max(most.get(node.name, 0), found := retained_bytes(cluster, node.name))
                     assert found < allowed, (node.name, found, allowed)
                 if now > next_fault:
                     fail_over(cluster, primary)
                     failovers += 1
-                    next_fault = time.monotonic() + chance.uniform(60, 240)
+                    next_fault = time.monotonic() + rng.uniform(60, 240)
                 time.sleep(0.2)
             at_work.await_writes()
         lost = at_work.lost()

@@ -11,7 +11,18 @@ from haop.backup.service import BackupService
 from haop.errors import Refused
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, compressed, content, moment, repository, restored, rows, switch, take, write
+from tests.backup.support import (
+    archived,
+    await_compressed,
+    decompressed,
+    repository,
+    restored_rows,
+    rows,
+    switch_wal,
+    take_backup,
+    time_between_commits,
+    write,
+)
 
 
 @pytest.fixture(scope="module")
@@ -24,35 +35,37 @@ def shared(runtime):
 def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
     fill = "CREATE TABLE bulk AS SELECT n, md5(n::text) FROM generate_series(1, 300000) AS n"
     support.sql(shared, support.primary_of(shared), fill, database="shop")
-    take(shared)
+    take_backup(shared)
     write(shared, 11, 11)
-    last = switch(shared)
+    last = switch_wal(shared)
     write(shared, 12, 12)
     home = repository(shared)
     wait_until(
         lambda: not any(home.glob("wal/" + "?" * 24)), deadline=60, waiting_for="all finished segments to be compressed"
     )
-    assert compressed(shared, last).suffix == ".zst"
+    assert await_compressed(shared, last).suffix == ".zst"
     files = [path for path in (*home.glob("wal/*"), *home.glob("backups/*/*")) if path.suffix != ".partial"]
-    whole = subprocess.run(("zstd", "-3"), input=b"".join(map(content, files)), capture_output=True, check=True).stdout
+    whole = subprocess.run(
+        ("zstd", "-3"), input=b"".join(map(decompressed, files)), capture_output=True, check=True
+    ).stdout
     assert sum(path.stat().st_size for path in files) <= 1.5 * len(whole)
-    assert restored(shared, Target()) == rows(shared)
+    assert restored_rows(shared, Target()) == rows(shared)
 
 
 @pytest.mark.parametrize("mark", ["drilled", "keep"])
 def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
     service, first = BackupService.of(shared), max(rows(shared))
-    kept, expected = take(shared, full=True), rows(shared)
+    kept, expected = take_backup(shared, full=True), rows(shared)
     service.run(mark, kept)
     later = []
     for row in range(first + 1, first + 4):
         write(shared, row, row)
-        between = moment()
-        later.append(switch(shared))
+        between = time_between_commits()
+        later.append(switch_wal(shared))
     # A standby's backup starts at its last restartpoint.
     for node in (support.primary_of(shared), support.standby_of(shared)):
         support.sql(shared, node, "CHECKPOINT")
-    take(shared, full=True)
+    take_backup(shared, full=True)
     (repository(shared) / "segment_size").write_text("1677")  # truncated; pruning must not trust it
     backup.prune(service, lambda _: None)
     assert [name for name in later[1:] if any(repository(shared).glob(f"wal/{name}*"))] == []
@@ -63,7 +76,7 @@ def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
     assert listed[kept]["later_wal"] is False
     assert f"without the WAL after it: --to-name {kept}" in haop(*where, "backup", "list").out
     assert haop(*where, "backup", "verify").code == 0
-    assert restored(shared, Target(name=kept)) == expected
-    assert restored(shared, Target()) == rows(shared)
+    assert restored_rows(shared, Target(name=kept)) == expected
+    assert restored_rows(shared, Target()) == rows(shared)
     with pytest.raises(Refused, match="is missing"):
-        restored(shared, Target(time=between))
+        restored_rows(shared, Target(time=between))

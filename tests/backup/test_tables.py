@@ -9,7 +9,7 @@ import pytest
 
 from haop.cluster import Cluster
 from tests import support
-from tests.backup.support import archived, take
+from tests.backup.support import archived, take_backup
 from tests.conftest import Haop
 
 TABLES = """
@@ -29,7 +29,7 @@ TABLES = """
     INSERT INTO app."Parts" SELECT n, '2026-06-01' FROM generate_series(1, 7) AS n;
     GRANT USAGE ON SCHEMA app TO PUBLIC"""
 
-NEEDS = """
+DEPENDENCIES = """
     CREATE SCHEMA "user"; CREATE SCHEMA old; CREATE SCHEMA tools;
     CREATE EXTENSION citext SCHEMA tools; CREATE EXTENSION hstore;
     CREATE TYPE kept AS ENUM ('a', 'b');
@@ -72,7 +72,7 @@ NEEDS = """
     ALTER TABLE events_rest REPLICA IDENTITY FULL;
     INSERT INTO events (at, color)
         SELECT n, (enum_range(NULL::"user"."Co""lor%s"))[n % 3 + 1] FROM generate_series(1, 300) AS n"""
-SHAPE = """
+DEFINITION = """
     SELECT relid::text, parentrelid::text, pg_get_expr(relpartbound, oid), pg_get_partkeydef(oid), reloptions,
         relreplident, obj_description(oid), col_description(oid, 6),
         ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = relid ORDER BY 1),
@@ -92,11 +92,11 @@ UNPRIVILEGED = """
 def shared(runtime: str) -> Iterator[Cluster]:
     with archived(runtime) as cluster:
         support.sql(cluster, support.primary_of(cluster), TABLES, database="shop")
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
-def ask(cluster: Cluster, statement: str, database: str = "shop") -> list[tuple[object, ...]]:
+def query(cluster: Cluster, statement: str, database: str = "shop") -> list[tuple[object, ...]]:
     return support.sql(cluster, support.primary_of(cluster), statement, database=database)
 
 
@@ -107,7 +107,7 @@ def as_application(cluster: Cluster, statement: str, database: str = "shop") -> 
         return cursor.fetchall() if cursor.description else []
 
 
-def mark(cluster: Cluster, haop: Haop, name: str) -> None:
+def create_restore_point(cluster: Cluster, haop: Haop, name: str) -> None:
     assert haop("-C", str(cluster.project.root), "restore-point", name).code == 0
 
 
@@ -118,7 +118,7 @@ def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
     return done.out
 
 
-def advice(out: str) -> str:
+def printed_sql(out: str) -> str:
     """The SQL that haop printed: move the tables back, then drop the new schemas."""
     (move,), (drop,) = re.findall("ALTER TABLE .*;", out), re.findall("DROP SCHEMA .*;", out)
     return f"{move} {drop}"
@@ -128,25 +128,27 @@ def advice(out: str) -> str:
 def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "before").code == 0
-    ask(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
+    query(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
     for name, rows in (("orders", 500), ("Parts", 7)):
         done = haop(*where, "restore", "--table", f"app.{name}", "--to-name", "before")
         assert done.code == 0, done.err
         (found,) = re.findall(rf"^(restored_\w+)\.{name} has {rows} rows", done.out, re.MULTILINE)
-        assert ask(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
+        assert query(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
         owner = f"SELECT tableowner FROM pg_tables WHERE schemaname = '{found}'"
-        assert ask(shared, owner) == [(shared.project.spec.owner,)]
+        assert query(shared, owner) == [(shared.project.spec.owner,)]
         if name == "orders":
-            ask(shared, f"ALTER TABLE {found}.orders SET SCHEMA app")
-    assert ask(shared, 'SELECT "what is it", twice FROM app.orders WHERE id = 500') == [("tab\tand €500", 1000)]
-    ask(shared, "INSERT INTO app.orders (customer) VALUES (1)")  # the sequence continues, and the primary key is intact
-    assert ask(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
+            query(shared, f"ALTER TABLE {found}.orders SET SCHEMA app")
+    assert query(shared, 'SELECT "what is it", twice FROM app.orders WHERE id = 500') == [("tab\tand €500", 1000)]
+    query(
+        shared, "INSERT INTO app.orders (customer) VALUES (1)"
+    )  # the sequence continues, and the primary key is intact
+    assert query(shared, "SELECT count(*) FROM pg_indexes WHERE schemaname = 'app' AND tablename = 'orders'") == [(2,)]
 
 
 def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, haop: Haop) -> None:
     """Live tables stay unchanged, and a table definition cannot make haop run psql meta-commands."""
     where = ("-C", str(shared.project.root))
-    ask(
+    query(
         shared,
         r"""
         CREATE TABLE m (at int, body text DEFAULT E'one\n\\two\n\\unrestrict three\nfour') PARTITION BY RANGE (at);
@@ -161,18 +163,18 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
         ALTER TABLE parent ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""",
     )
     assert haop(*where, "restore-point", "parts").code == 0
-    ask(shared, "ALTER TABLE m DETACH PARTITION m1; DROP TYPE mood CASCADE; DROP TABLE numbered")
+    query(shared, "ALTER TABLE m DETACH PARTITION m1; DROP TYPE mood CASCADE; DROP TABLE numbered")
     found = {}
     for name in ("m1", "child", "parent"):
         done = haop(*where, "restore", "--table", name, "--to-name", "parts")
         assert done.code == 0, done.err
         ((found[name], rows),) = re.findall(rf"^(restored_\w+)\.{name} has (\d+) rows", done.out, re.MULTILINE)
         assert rows == "1"
-    assert ask(shared, f"SELECT body FROM {found['m1']}.m1") == [("one\n\\two\n\\unrestrict three\nfour",)]
-    ask(shared, f"INSERT INTO {found['m1']}.m1 VALUES (7)")
-    assert ask(shared, f"SELECT body FROM {found['m1']}.m1 WHERE at = 7") == ask(shared, "SELECT body FROM m1")
-    assert ask(shared, "SELECT (SELECT count(*) FROM m), (SELECT count(*) FROM child)") == [(0, 1)]
-    assert ask(shared, f"SELECT relrowsecurity FROM pg_class WHERE oid = '{found['parent']}.parent'::regclass") == [
+    assert query(shared, f"SELECT body FROM {found['m1']}.m1") == [("one\n\\two\n\\unrestrict three\nfour",)]
+    query(shared, f"INSERT INTO {found['m1']}.m1 VALUES (7)")
+    assert query(shared, f"SELECT body FROM {found['m1']}.m1 WHERE at = 7") == query(shared, "SELECT body FROM m1")
+    assert query(shared, "SELECT (SELECT count(*) FROM m), (SELECT count(*) FROM child)") == [(0, 1)]
+    assert query(shared, f"SELECT relrowsecurity FROM pg_class WHERE oid = '{found['parent']}.parent'::regclass") == [
         (False,)
     ]
     assert haop(*where, "restore", "--table", "numbered", "--table", "moods", "--to-name", "parts").code == 0
@@ -208,10 +210,10 @@ def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -
 
 
 def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, haop: Haop) -> None:
-    as_application(shared, NEEDS)
+    as_application(shared, DEPENDENCIES)
     rows = "SELECT e::text FROM events AS e ORDER BY id"
-    before = as_application(shared, SHAPE), as_application(shared, rows)
-    mark(shared, haop, "needs")
+    before = as_application(shared, DEFINITION), as_application(shared, rows)
+    create_restore_point(shared, haop, "needs")
     as_application(
         shared,
         """
@@ -221,22 +223,22 @@ def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, hao
         ALTER TYPE changed RENAME VALUE 'y' TO 'z'; CREATE TABLE events_pkey ();
         CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN 0""",
     )
-    ask(shared, "CREATE SCHEMA moved AUTHORIZATION shop; ALTER EXTENSION hstore SET SCHEMA moved")
+    query(shared, "CREATE SCHEMA moved AUTHORIZATION shop; ALTER EXTENSION hstore SET SCHEMA moved")
     out = restore(shared, haop, "needs", "--table", "events")
     assert re.match(r"restored_\d+_\d+\.events has 300 rows\n", out)
     assert "extensions created: citext in tools" in out
     assert "today's are used: sequence public.live_numbers, type public.kept\n" in out
     assert "not restored" not in out
-    assert ask(shared, "SELECT to_regproc('plain'), to_regproc('tools.least_allowed')") == [(None, None)]
-    as_application(shared, advice(out))
-    assert (as_application(shared, SHAPE), as_application(shared, rows)) == before
+    assert query(shared, "SELECT to_regproc('plain'), to_regproc('tools.least_allowed')") == [(None, None)]
+    as_application(shared, printed_sql(out))
+    assert (as_application(shared, DEFINITION), as_application(shared, rows)) == before
     added = "INSERT INTO events (at) VALUES (150) RETURNING id > 300, n > 300, a >= 1300, b, c > 300, g, k = 'a'::kept"
     assert as_application(shared, added) == [(True, True, True, 9001, True, 300, True)]
     assert as_application(shared, "SELECT twice(1), enum_range(NULL::changed)::text") == [(0, "{x,z}")]
 
 
 def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster, haop: Haop) -> None:
-    ask(
+    query(
         shared,
         """
         CREATE ROLE guest; CREATE SCHEMA said;
@@ -259,8 +261,8 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
         CREATE TABLE said.secret AS SELECT 1 AS pin;
         CREATE TABLE said.bait (copy said.secret); ALTER TABLE said.bait OWNER TO guest""",
     )
-    mark(shared, haop, "said")
-    ask(shared, "DROP SCHEMA said CASCADE")
+    create_restore_point(shared, haop, "said")
+    query(shared, "DROP SCHEMA said CASCADE")
     out = restore(shared, haop, "said", *(f"--table=said.{name}" for name in ("files", "more", "part", "bait")))
     assert re.findall(r"\.(\w+) has (\d+) rows", out) == [
         ("files", "1"),
@@ -284,17 +286,17 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
         "SECURITY DEFINER: said.who",
         "triggers: lazy on said.files",
     }
-    as_application(shared, advice(out))
+    as_application(shared, printed_sql(out))
     assert as_application(shared, "SELECT id FROM said.files ORDER BY 1") == [(1,), (2,)]
     rights = "SELECT prosecdef, has_function_privilege('guest', oid, 'EXECUTE') FROM pg_proc WHERE proname = 'who'"
-    assert ask(shared, rights) == [(False, False)]
+    assert query(shared, rights) == [(False, False)]
 
 
 def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, haop: Haop) -> None:
     other, roles = "host=an other", "SELECT rolname FROM pg_roles ORDER BY 1"
-    ask(shared, "CREATE ROLE clerk")
-    ask(shared, f'CREATE DATABASE "{other}"')
-    ask(
+    query(shared, "CREATE ROLE clerk")
+    query(shared, f'CREATE DATABASE "{other}"')
+    query(
         shared,
         f"""
         SET test.setup = yes; {UNPRIVILEGED}; CREATE SCHEMA books AUTHORIZATION clerk;
@@ -315,38 +317,41 @@ def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, 
         CREATE EXTENSION pg_buffercache; CREATE TABLE buffers (page pg_buffercache)""",
         other,
     )
-    mark(shared, haop, "books")
-    ask(shared, "DROP SCHEMA books CASCADE; DROP TABLE plain, buffers; DROP EXTENSION pg_buffercache", other)
-    before, where = ask(shared, roles), ("-C", str(shared.project.root))
+    create_restore_point(shared, haop, "books")
+    query(shared, "DROP SCHEMA books CASCADE; DROP TABLE plain, buffers; DROP EXTENSION pg_buffercache", other)
+    before, where = query(shared, roles), ("-C", str(shared.project.root))
 
     out = restore(shared, haop, "books", "--database", other, "--schema", "books")
     assert (".entries has 2 rows" in out, "rows of unlogged tables: books.scratch" in out) == (True, True)
     with pytest.raises(psycopg.errors.InsufficientPrivilege):
         as_application(shared, f"TABLE {out.split('.')[0]}.entries", other)
-    ask(shared, advice(out), other)
+    query(shared, printed_sql(out), other)
     found = """SELECT books.added(books.id_of(e)), (TABLE books.total), (SELECT count(*) FROM books.seen),
         nextval('books.numbers'), '(1)'::books.unused::text FROM books.entries AS e"""
-    assert ask(shared, found, other) == [(3, 2, 2, 71, "(1)")]
+    assert query(shared, found, other) == [(3, 2, 2, 71, "(1)")]
     owners = "SELECT proowner::regrole::text, prosecdef FROM pg_proc WHERE proname = 'id_of'"
-    assert ask(shared, owners, other) == [("clerk", True)]
+    assert query(shared, owners, other) == [("clerk", True)]
 
     assert "owned by postgres" in restore(shared, haop, "books", "--database", other, "--table", "plain")
-    schemas = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)
+    schemas = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)
     done = haop(*where, "restore", "--to-name", "books", "--database", other, "--table", "buffers")
     assert (done.code, 'CREATE EXTENSION "pg_buffercache"' in done.err) == (1, True), done.err
-    assert (ask(shared, roles), ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)) == (before, schemas)
+    assert (query(shared, roles), query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)) == (
+        before,
+        schemas,
+    )
 
     # Autovacuum would run the clerk's function as the table's owner.
     new = restore(shared, haop, "books", "--database", other, "--table", "risky").split(".")[0]
     owner = "SELECT rolname, rolsuper, rolcanlogin FROM pg_tables JOIN pg_roles ON rolname = tableowner"
-    assert ask(shared, f"{owner} WHERE schemaname = '{new}'", other) == [(new, False, False)]
+    assert query(shared, f"{owner} WHERE schemaname = '{new}'", other) == [(new, False, False)]
 
 
 def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, haop: Haop) -> None:
-    mark(shared, haop, "mistakes")
-    ask(shared, "CREATE DATABASE later")
-    before = ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
-    for arguments, code, said in (
+    create_restore_point(shared, haop, "mistakes")
+    query(shared, "CREATE DATABASE later")
+    before = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
+    for arguments, code, message in (
         (("--table", "app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
         (("--table", "app.customers", "--table", "app.seen"), 1, "app.seen is not a table"),
         (("--schema", "nothing"), 1, "no schema nothing then; schemas: app"),
@@ -362,5 +367,5 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
         (("--database", "shop", "--yes"), 2, "needs --table or --schema"),
     ):
         done = haop("-C", str(shared.project.root), "restore", "--to-name", "mistakes", *arguments)
-        assert (done.code, said in done.err) == (code, True), (arguments, done)
-    assert ask(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
+        assert (done.code, message in done.err) == (code, True), (arguments, done)
+    assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before

@@ -18,14 +18,14 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
     await_archived,
-    compressed,
-    moment,
-    position,
+    await_compressed,
+    current_lsn,
     repository,
-    restored,
+    restored_rows,
     rows,
-    switch,
-    take,
+    switch_wal,
+    take_backup,
+    time_between_commits,
     with_repository,
     write,
 )
@@ -43,11 +43,11 @@ def shared(runtime):
             with_repository(made, folder / "backups", "times = []\naccept_same_disk = true")
         ) as cluster:
             write(cluster, 1, 10)
-            take(cluster)
+            take_backup(cluster)
             yield cluster
 
 
-def ask(cluster, statement, database="shop"):
+def query(cluster, statement, database="shop"):
     return support.sql(cluster, support.primary_of(cluster), statement, database=database)
 
 
@@ -57,32 +57,34 @@ def restore(haop, cluster, *arguments):
 
 @pytest.mark.core
 def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop):
-    ask(shared, "CREATE DATABASE other")
-    ask(shared, "CREATE SEQUENCE numbers START 500")
-    ask(shared, "BEGIN; SAVEPOINT a; INSERT INTO ledger VALUES (-1); PREPARE TRANSACTION 'open: 2099-01-01 00:00:00.0'")
+    query(shared, "CREATE DATABASE other")
+    query(shared, "CREATE SEQUENCE numbers START 500")
+    query(
+        shared, "BEGIN; SAVEPOINT a; INSERT INTO ledger VALUES (-1); PREPARE TRANSACTION 'open: 2099-01-01 00:00:00.0'"
+    )
     write(shared, 11, 11)
-    ((committed,),) = ask(shared, "SELECT pg_xact_commit_timestamp(xmin) FROM ledger WHERE id = 11")
-    before = moment()
-    ask(shared, "DROP DATABASE other")
+    ((committed,),) = query(shared, "SELECT pg_xact_commit_timestamp(xmin) FROM ledger WHERE id = 11")
+    before = time_between_commits()
+    query(shared, "DROP DATABASE other")
     done = restore(haop, shared, "--to-time", before.isoformat())
     assert done.code == 0, done  # exit code 0 because of accept_same_disk
-    assert ask(shared, "SELECT 1", "other") == [(1,)]
+    assert query(shared, "SELECT 1", "other") == [(1,)]
     assert datetime.fromisoformat(re.search(r"last commit at (.*?)\)", done.out)[1]) == committed
     assert "the prepared transaction 'open: 2099-01-01 00:00:00.0' in database 'shop' is still open" in done.err
-    ask(shared, "ROLLBACK PREPARED 'open: 2099-01-01 00:00:00.0'")
+    query(shared, "ROLLBACK PREPARED 'open: 2099-01-01 00:00:00.0'")
 
-    before = moment()
-    ask(shared, "SELECT setval('numbers', 1)")
+    before = time_between_commits()
+    query(shared, "SELECT setval('numbers', 1)")
     recovery = Recovery.of_running(shared, Target(time=before), Quiet())
     assert recovery.audit("shop", "SELECT last_value FROM public.numbers", print).lines == ("500",)
 
 
 def test_restore_with_invalid_database_replaces_nothing(shared, haop):
     """Simulates a target inside DROP DATABASE, while other transactions commit."""
-    ask(shared, "CREATE DATABASE half")
-    ask(shared, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
-    during = position(shared)
-    ask(shared, "DROP DATABASE half")
+    query(shared, "CREATE DATABASE half")
+    query(shared, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
+    during = current_lsn(shared)
+    query(shared, "DROP DATABASE half")
     write(shared, 100, 100)
     done = restore(haop, shared, "--to-lsn", during)
     assert (done.code, "the database 'half' cannot be opened" in done.err) == (2, True), done
@@ -93,48 +95,48 @@ def test_restore_with_invalid_database_replaces_nothing(shared, haop):
 def test_pitr_reaches_every_timeline_after_repeated_restores(shared, haop):
     moments = []
 
-    def go_on(row):
+    def write_and_back_up(row):
         write(shared, row, row)
-        switch(shared)
-        take(shared)
+        switch_wal(shared)
+        take_backup(shared)
         write(shared, row + 1, row + 1)
-        moments.append((moment(), rows(shared)))
+        moments.append((time_between_commits(), rows(shared)))
 
-    go_on(200)
-    go_on(210)
+    write_and_back_up(200)
+    write_and_back_up(210)
     # back; forward into the abandoned timeline; into the second timeline.
     for row, earlier in ((220, 0), (230, 1), (240, 2)):
         time, expected = moments[earlier]
         assert restore(haop, shared, "--to-time", time.isoformat()).code == 0
         assert rows(shared) == expected
-        go_on(row)
+        write_and_back_up(row)
     for time, expected in moments:
-        assert restored(shared, Target(time=time)) == expected
+        assert restored_rows(shared, Target(time=time)) == expected
     assert haop("-C", str(shared.project.root), "backup", "verify").code == 0
 
 
 def test_very_long_wal_record_is_not_reported_as_corrupt(shared):
-    take(shared)
+    take_backup(shared)
     for row in range(250, 257):
         write(shared, row, row)
-        switch(shared)
-    ask(shared, "SELECT pg_logical_emit_message(true, 'long', repeat('x', 150 * 1024 * 1024))")
+        switch_wal(shared)
+    query(shared, "SELECT pg_logical_emit_message(true, 'long', repeat('x', 150 * 1024 * 1024))")
     write(shared, 260, 260)
-    assert restored(shared, Target()) == rows(shared)
+    assert restored_rows(shared, Target()) == rows(shared)
 
 
 def prepared_and_committed(cluster, row):
-    ask(cluster, f"BEGIN; INSERT INTO ledger VALUES ({row}); PREPARE TRANSACTION 'two-phase'")
-    ask(cluster, "COMMIT PREPARED 'two-phase'")
+    query(cluster, f"BEGIN; INSERT INTO ledger VALUES ({row}); PREPARE TRANSACTION 'two-phase'")
+    query(cluster, "COMMIT PREPARED 'two-phase'")
 
 
 @only_local  # the steps need PostgreSQL's programs on this machine
 def test_repository_readme_restores_an_incremental_chain(shared, folder):
-    ids = [take(shared, full=True), take(shared)]
+    ids = [take_backup(shared, full=True), take_backup(shared)]
     prepared_and_committed(shared, 300)
-    compressed_one = switch(shared)
+    compressed_one = switch_wal(shared)
     write(shared, 301, 301)
-    compressed(shared, compressed_one)
+    await_compressed(shared, compressed_one)
     await_archived(shared)
     text = (repository(shared) / "README.txt").read_text()
     steps = textwrap.dedent(re.search(r"(?ms)^    for id in.*?^    END\n", text)[0])
@@ -160,9 +162,9 @@ def test_repository_readme_restores_an_incremental_chain(shared, folder):
 
 def test_recovery_ignores_current_settings(shared):
     prepared_and_committed(shared, 400)
-    lsn, expected = Lsn.parse(position(shared)), rows(shared)
+    lsn, expected = Lsn.parse(current_lsn(shared)), rows(shared)
     config = shared.project.root / "haop.toml"
     config.write_text(config.read_text().replace('max_prepared_transactions = "5"', 'max_prepared_transactions = "0"'))
     changed = Cluster.of(load(config.parent))
     up(changed, Quiet(), lambda _: True)
-    assert restored(changed, Target(lsn=lsn)) == expected
+    assert restored_rows(changed, Target(lsn=lsn)) == expected

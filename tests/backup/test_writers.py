@@ -13,14 +13,14 @@ from tests import support
 from tests.backup.support import (
     archived,
     await_archived,
-    ended_afterwards,
-    moment,
+    cleaned_up,
     repository,
-    restored,
+    restored_rows,
     rows,
     second_project,
-    switch,
-    take,
+    switch_wal,
+    take_backup,
+    time_between_commits,
     write,
 )
 
@@ -29,7 +29,7 @@ from tests.backup.support import (
 def shop(runtime):
     with archived(runtime, more="times = []\naccept_same_disk = true") as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
@@ -50,8 +50,8 @@ def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
         assert run(haop, shop, "down").code == 0
         assert run(haop, rehearsal, "up", "--from-backup", "--yes").code == 0
         write(rehearsal, -1, -1)
-        switch(rehearsal)
-        take(rehearsal)
+        switch_wal(rehearsal)
+        take_backup(rehearsal)
         run(haop, shop, "up", "--yes")
         (finding,) = wait_until(lambda: second_writers(shop), deadline=30, waiting_for="production to notice")
         assert (finding.severity, "archives nothing" in finding.message) == ("error", True)
@@ -62,12 +62,14 @@ def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
         await_archived(shop)
         (finding,) = second_writers(shop)
         assert (finding.severity, "displaced/" in finding.message) == ("warning", True)
-        assert restored(shop, Target()) == {*range(1, 21)}
+        assert restored_rows(shop, Target()) == {*range(1, 21)}
 
         assert run(haop, shop, "down", "--volumes", "--yes").code == 0
         run(haop, rehearsal, "up", "--yes")
         (finding, _) = wait_until(
-            lambda: (found := second_writers(rehearsal))[1:] and found, deadline=30, waiting_for="it to stand back"
+            lambda: (found := second_writers(rehearsal))[1:] and found,
+            deadline=30,
+            waiting_for="the rehearsal to stop archiving",
         )
         assert "archives nothing" in finding.message
     done = run(haop, shop, "up", "--from-backup")
@@ -81,7 +83,7 @@ def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
     subscribe = "CREATE SUBSCRIPTION feed CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p WITH (connect = false)"
     support.sql(shop, support.primary_of(shop), subscribe, database="shop")
     support.sql(shop, support.primary_of(shop), "ALTER SUBSCRIPTION feed ENABLE", database="shop")
-    wanted = moment()
+    wanted = time_between_commits()
     write(shop, 11, 20)
     await_archived(shop)
     env = shop.project.root / ".env"
@@ -89,7 +91,7 @@ def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
     place = shop.project.root.with_name(f"staging-{os.getpid()}")
     assert run(haop, shop, "copy", str(shop.project.root)).code == 2
     done = run(haop, shop, "copy", str(place), "--to-time", wanted.isoformat(), f"--first-port={support.free_ports(2)}")
-    with ended_afterwards(place) as copy:
+    with cleaned_up(place) as copy:
         assert (done.code, rows(copy)) == (0, {*range(1, 11)}), done
         assert "the subscription 'feed' is disabled" in done.err
         assert support.sql(copy, "db1", "SELECT subenabled FROM pg_subscription") == [(False,)]
@@ -102,4 +104,4 @@ def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
         assert not {*support.sql(copy, "db1", verifiers)} & {*support.sql(shop, "db1", verifiers)}
         write(copy, -1, -1)
         assert not any(repository(shop).glob("wal/*.history"))
-        assert restored(shop, Target()) == {*range(1, 21)}
+        assert restored_rows(shop, Target()) == {*range(1, 21)}

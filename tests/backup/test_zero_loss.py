@@ -19,7 +19,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, repository, take, write
+from tests.backup.support import archived, await_archived, repository, take_backup, write
 from tests.conftest import SEED, Haop, only_local
 from tests.findings import assert_outcome, backup_disk
 from tests.guard.clients import clients
@@ -34,14 +34,14 @@ def shared(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
-def waits_for(cluster: Cluster) -> str:
+def synchronous_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
 def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> None:
     """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
-    assert waits_for(shared) == f'ANY 1 ("{ARCHIVE}")'
+    assert synchronous_standby_names(shared) == f'ANY 1 ("{ARCHIVE}")'
     old, standby = support.primary_of(shared), support.standby_of(shared)
     write(shared, 1, 10)
     support.cut_stream(shared, standby)
@@ -77,7 +77,7 @@ def test_standby_caught_up_with_the_archive_is_promoted(shared: Cluster, switche
     done = failover.execute(shared, None, lambda *_: None)
     assert done.complete
     assert support.sql(shared, standby, f"SELECT 1 FROM ledger WHERE id = {600 + switched}", database="shop")
-    assert waits_for(shared) == f'ANY 1 ("{ARCHIVE}")'
+    assert synchronous_standby_names(shared) == f'ANY 1 ("{ARCHIVE}")'
 
 
 def _flushed(cluster: Cluster, node: str) -> Lsn:
@@ -109,7 +109,11 @@ def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -
     waiting = SyncStandbys(support.streaming(shared))
     for now in (0.0, DEGRADE_SECONDS):
         waiting.reconcile(shared.engine.observe(), now)
-    wait_until(lambda: waits_for(shared) == "", deadline=10, waiting_for="the promise to be lifted")
+    wait_until(
+        lambda: synchronous_standby_names(shared) == "",
+        deadline=10,
+        waiting_for="synchronous_standby_names to be cleared",
+    )
     assert "zero-loss-off" in {finding.code for finding in status.observe(shared).findings}
     write(shared, 1000, 1001)
     shared.runtime.kill(old)
@@ -149,8 +153,8 @@ def test_failover_is_refused_if_archived_wal_is_missing(shared: Cluster) -> None
 @pytest.mark.core
 def test_loss_of_all_nodes_loses_no_acknowledged_write(runtime: str, haop: Haop) -> None:
     with archived(runtime, more=ZERO_LOSS) as cluster:
-        take(cluster)
-        assert waits_for(cluster) == f'ANY 1 ("{ARCHIVE}")'
+        take_backup(cluster)
+        assert synchronous_standby_names(cluster) == f'ANY 1 ("{ARCHIVE}")'
         with clients(cluster) as at_work:
             at_work.await_writes()
             every = ["backup", *(node.name for node in cluster.project.spec.nodes)]
@@ -171,35 +175,39 @@ def test_synchronous_standby_names_follow_available_standbys_and_archive(runtime
     with archived(runtime, more=ZERO_LOSS, nodes=3, durability="sync") as cluster:
         up(cluster, Quiet())
         primary, standbys = support.primary_of(cluster), {node.name for node in cluster.engine.observe().standbys}
-        (first,) = standbys & {*re.findall(r"db\d", waits_for(cluster))}  # the standby that streamed first
+        (first,) = standbys & {
+            *re.findall(r"db\d", synchronous_standby_names(cluster))
+        }  # the standby that streamed first
         (second,) = standbys - {first}
         waiting = SyncStandbys(support.streaming(cluster))
 
-        def keep(now: float) -> tuple[str, ...]:
+        def reconcile(now: float) -> tuple[str, ...]:
             return waiting.reconcile(cluster.engine.observe(), now)
 
-        def become(wanted: str) -> None:
-            wait_until(lambda: waits_for(cluster) == wanted, deadline=10, waiting_for=wanted)
+        def await_names(wanted: str) -> None:
+            wait_until(lambda: synchronous_standby_names(cluster) == wanted, deadline=10, waiting_for=wanted)
 
-        become(f'ANY 2 ("{first}", "{ARCHIVE}")')
+        await_names(f'ANY 2 ("{first}", "{ARCHIVE}")')
         assert unconfirmed_standbys.names(cluster.project) == {second}
-        keep(100.0)
-        assert not keep(100.0 + STEADY_SECONDS)
+        reconcile(100.0)
+        assert not reconcile(100.0 + STEADY_SECONDS)
         cluster.runtime.kill(first)
-        assert keep(101.0 + STEADY_SECONDS) == (f"{second} is streaming; {primary} waits for it",)  # without delay
-        become(f'ANY 2 ("{second}", "{ARCHIVE}")')
+        assert reconcile(101.0 + STEADY_SECONDS) == (f"{second} is streaming; {primary} waits for it",)  # without delay
+        await_names(f'ANY 2 ("{second}", "{ARCHIVE}")')
         write(cluster, 1, 1)
         cluster.runtime.start(cluster.services()[first])
         cluster.runtime.kill("backup")
         wait_until(lambda: cluster.engine.observe().streams(first), deadline=60, waiting_for=f"{first} to stream")
-        assert not keep(200.0)
-        (told, back) = keep(200.0 + DEGRADE_SECONDS)
-        assert told == f"no confirmation from the archive for {DEGRADE_SECONDS:g} s; {primary} no longer waits for it"
+        assert not reconcile(200.0)
+        (degraded, back) = reconcile(200.0 + DEGRADE_SECONDS)
+        assert (
+            degraded == f"no confirmation from the archive for {DEGRADE_SECONDS:g} s; {primary} no longer waits for it"
+        )
         assert back == f"{first} is streaming; {primary} waits for it"
-        become('ANY 1 ("{}", "{}")'.format(*sorted(standbys)))
+        await_names('ANY 1 ("{}", "{}")'.format(*sorted(standbys)))
         write(cluster, 2, 2)
         cluster.runtime.start(cluster.services()["backup"])
         await_archived(cluster)
         up(cluster, Quiet())
-        assert ARCHIVE in waits_for(cluster)
+        assert ARCHIVE in synchronous_standby_names(cluster)
         assert ARCHIVE not in unconfirmed_standbys.names(cluster.project)

@@ -54,7 +54,7 @@ class Transcript:
 
     def __call__(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> support.Finished:
         if arguments[0] == "-v":
-            done = stacks.apart(self.folder, "-C", "shop", *arguments, seconds=120)
+            done = stacks.haop_subprocess(self.folder, "-C", "shop", *arguments, seconds=120)
         else:
             done = self.within("-C", "shop", *arguments)
         assert done.code in codes, done.out + done.err

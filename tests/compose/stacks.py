@@ -24,12 +24,12 @@ SECONDS = 90.0
 
 def docker(*arguments: str, stdin: str | None = None) -> str:
     """Run `docker`, require success, and return stdout and stderr."""
-    done = ask(*arguments, stdin=stdin)
+    done = try_docker(*arguments, stdin=stdin)
     assert done.returncode == 0, f"docker {' '.join(arguments)}: {done.stdout}{done.stderr}"
     return done.stdout + done.stderr
 
 
-def ask(*arguments: str, stdin: str | None = None) -> "subprocess.CompletedProcess[str]":
+def try_docker(*arguments: str, stdin: str | None = None) -> "subprocess.CompletedProcess[str]":
     return subprocess.run(
         ("docker", *arguments), capture_output=True, text=True, errors="replace", input=stdin, check=False
     )
@@ -43,7 +43,7 @@ def compose(cluster: Cluster, *arguments: str) -> str:
     return done.stdout + done.stderr
 
 
-def apart(where: Path, *arguments: str, seconds: float = 60, **more: Any) -> support.Finished:
+def haop_subprocess(where: Path, *arguments: str, seconds: float = 60, **more: Any) -> support.Finished:
     """Run haop in a subprocess, which is killed after `seconds`."""
     argv = (sys.executable, "-m", "haop", *arguments)
     done = subprocess.run(argv, cwd=where, capture_output=True, text=True, timeout=seconds, check=False, **more)
@@ -67,7 +67,7 @@ def inspect(cluster: Cluster, service: str) -> dict[str, Any]:
     return found
 
 
-def started(cluster: Cluster) -> dict[str, str]:
+def start_times(cluster: Cluster) -> dict[str, str]:
     """The start time of each container."""
     return {name: inspect(cluster, name)["State"]["StartedAt"] for name in services(cluster)}
 
@@ -94,7 +94,7 @@ def run_out_of_memory(cluster: Cluster, node: str) -> None:
     """Exhaust the container's memory, so that the kernel's OOM killer kills the server."""
     execute(cluster, node, "echo 1000 >/proc/1/oom_score_adj", user="postgres")
     before = inspect(cluster, node)["State"]["StartedAt"]
-    ask("exec", container(cluster, node), "perl", "-e", _EAT)
+    try_docker("exec", container(cluster, node), "perl", "-e", _EAT)
     wait_until(
         lambda: (found := inspect(cluster, node)["State"])["StartedAt"] != before or not found["Running"],
         deadline=60,
@@ -102,7 +102,7 @@ def run_out_of_memory(cluster: Cluster, node: str) -> None:
     )
 
 
-def left(name: str) -> list[str]:
+def leftovers(name: str) -> list[str]:
     """Containers, volumes and networks of that Compose project."""
     mine = f"label=com.docker.compose.project={name}"
     listed = docker("ps", "--all", "--quiet", "--filter", mine)
@@ -117,7 +117,7 @@ def more_toml(cluster: Cluster, text: str) -> Cluster:
     return loaded(cluster.project.root)
 
 
-def rendered(cluster: Cluster) -> None:
+def render_files(cluster: Cluster) -> None:
     """Write the stack's files from haop.toml, as `haop render` does."""
     render.refresh(cluster)
 
@@ -128,7 +128,7 @@ def loaded(root: Path) -> Cluster:
 
 
 @contextmanager
-def ended(cluster: Cluster) -> Iterator[Cluster]:
+def cleaned_up(cluster: Cluster) -> Iterator[Cluster]:
     """Remove the cluster afterwards; on failure, print the tail of its logs."""
     try:
         yield cluster
@@ -137,16 +137,16 @@ def ended(cluster: Cluster) -> Iterator[Cluster]:
         raise
     finally:
         support.end(cluster)
-        assert left(cluster.project.spec.name) == []
+        assert leftovers(cluster.project.spec.name) == []
 
 
 @contextmanager
 def up_and_running(
-    where: Path, change: Callable[[Cluster], Cluster] = lambda it: it, **wishes: Any
+    where: Path, change: Callable[[Cluster], Cluster] = lambda it: it, **options: Any
 ) -> Iterator[Cluster]:
     """A stack, up and verified."""
-    made = change(support.make_project(where, runtime="compose", **wishes))
-    with ended(made):
+    made = change(support.make_project(where, runtime="compose", **options))
+    with cleaned_up(made):
         up(made)
         yield made
 
@@ -155,18 +155,18 @@ def up(cluster: Cluster) -> Assessment:
     return operation.up(cluster, Quiet())
 
 
-def streaming(cluster: Cluster, primary: str, *standbys: str) -> None:
+def await_streaming(cluster: Cluster, primary: str, *standbys: str) -> None:
     """Wait until this node is the only primary and exactly these standbys stream from it."""
 
-    def well() -> bool:
+    def is_streaming() -> bool:
         found = cluster.engine.observe()
         is_primary = [node.name for node in found.primaries] == [primary]
         return is_primary and sorted(n.name for n in found.standbys if found.streams(n.name)) == sorted(standbys)
 
-    wait_until(well, deadline=SECONDS, pause=0.1, waiting_for=f"{primary} with {', '.join(standbys)} streaming")
+    wait_until(is_streaming, deadline=SECONDS, pause=0.1, waiting_for=f"{primary} with {', '.join(standbys)} streaming")
 
 
-def has_ended(cluster: Cluster, service: str) -> None:
+def await_exit(cluster: Cluster, service: str) -> None:
     wait_until(lambda: not running(cluster, service), deadline=SECONDS, pause=0.1, waiting_for=f"{service} to end")
 
 
@@ -175,7 +175,7 @@ def log(cluster: Cluster, service: str) -> str:
 
 
 @cache
-def stand_in(name: str) -> str:
+def build_test_image(name: str) -> str:
     """Build the image in tests/images/NAME and return its tag."""
     docker(
         "build", "--quiet", "--force-rm", "--tag", f"haop-test-{name}", str(Path(__file__).parents[1] / "images" / name)

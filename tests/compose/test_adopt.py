@@ -17,7 +17,7 @@ from haop.adoption import container as foreign
 from haop.adoption import types
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import ask, docker, loaded
+from tests.compose.stacks import docker, loaded, try_docker
 from tests.conftest import REQUIRED, Haop
 
 PASSWORD = "of the old days"
@@ -26,7 +26,7 @@ DIGEST = "SELECT count(*), md5(string_agg(note, '' ORDER BY id)) FROM orders"
 
 
 @contextmanager
-def old(name: str, major: int, *arguments: str, command: tuple[str, ...] = ()) -> Iterator[str]:
+def existing_container(name: str, major: int, *arguments: str, command: tuple[str, ...] = ()) -> Iterator[str]:
     """A running PostgreSQL container, started as the official image's documentation describes."""
     require_image(major)
     try:
@@ -35,24 +35,24 @@ def old(name: str, major: int, *arguments: str, command: tuple[str, ...] = ()) -
         await_server(name)
         yield name
     finally:
-        ask("rm", "--force", name)
-        ask("volume", "rm", name)
+        try_docker("rm", "--force", name)
+        try_docker("volume", "rm", name)
 
 
 def require_image(major: int) -> None:
     """Images of versions between the oldest and the newest are built only for these tests."""
-    if ask("image", "inspect", f"postgres:{major}").returncode:
+    if try_docker("image", "inspect", f"postgres:{major}").returncode:
         (pytest.fail if "compose" in REQUIRED else pytest.skip)(f"no image postgres:{major}")
 
 
 def await_server(name: str) -> None:
     """Wait over TCP: the temporary server of the image's initialisation has no TCP port."""
     argv = ("exec", name, "pg_isready", "--quiet", "--host", "127.0.0.1", "--dbname", "template1")
-    wait_until(lambda: ask(*argv).returncode == 0, deadline=60, pause=0.1, waiting_for=f"{name} to answer")
+    wait_until(lambda: try_docker(*argv).returncode == 0, deadline=60, pause=0.1, waiting_for=f"{name} to answer")
 
 
 @contextmanager
-def cluster_of(haop: Haop, project: Path) -> Iterator[None]:
+def cluster_removed_afterwards(haop: Haop, project: Path) -> Iterator[None]:
     """Remove the project's cluster afterwards, whatever its state."""
     try:
         yield
@@ -82,14 +82,14 @@ def state(container: str) -> dict[str, Any]:
     return {**parts, **found["HostConfig"]["RestartPolicy"]}
 
 
-def replicated(project: Path, expected: tuple[Any, ...]) -> None:
+def assert_replicated(project: Path, expected: tuple[Any, ...]) -> None:
     """Assert that primary and standby have the rows."""
     cluster = loaded(project)
     assert [support.sql(cluster, node, DIGEST, database="shop")[0] for node in ("db1", "db2")] == [expected] * 2
     assert support.primary_of(cluster) == "db1"
 
 
-def kept(haop: Haop, project: Path, container: str, volume: str) -> None:
+def assert_down_keeps_data(haop: Haop, project: Path, container: str, volume: str) -> None:
     """Assert that `down --volumes` keeps the old container and its data."""
     done = haop("-C", str(project), "down", "--volumes", "--yes")
     assert done.code == 0, done.err
@@ -140,8 +140,8 @@ def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
         before, rows = state(container), as_application(port, "shop")
         roles, files = psql(container, "SELECT * FROM pg_authid"), sorted(folder.iterdir())
 
-        told = haop("adopt", container, "--dry-run")
-        assert told.code == 0, told.err
+        shown = haop("adopt", container, "--dry-run")
+        assert shown.code == 0, shown.err
         for words in (
             "work_mem = 8MB",
             "maintenance_work_mem = 96MB",
@@ -149,35 +149,35 @@ def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
             "checksums-off",
             volume,
         ):
-            assert words in told.out
-        assert PASSWORD not in told.out
+            assert words in shown.out
+        assert PASSWORD not in shown.out
         assert (before, roles, files) == (
             state(container),
             psql(container, "SELECT * FROM pg_authid"),
             sorted(folder.iterdir()),
         )
-        assert haop("adopt", volume).code == 2, "nobody was asked, and nobody said yes"
+        assert haop("adopt", volume).code == 2, "needs --yes without a terminal"
         assert (before, files) == (state(container), sorted(folder.iterdir()))
 
-        with cluster_of(haop, project):
+        with cluster_removed_afterwards(haop, project):
             done = haop("adopt", container, "--yes", "--json")
             assert done.code == 0, done.err
             document = json.loads(done.out)
             assert (document["schema"], document["done"]) == ("haop.adopt/1", True)
             assert PASSWORD not in done.out + done.err
-            replicated(project, rows)
+            assert_replicated(project, rows)
             assert as_application(port, "shop") == rows
             settings = "SELECT name, setting FROM pg_settings WHERE name IN ('work_mem', 'pg_stat_statements.max')"
             assert support.sql(loaded(project), "db2", settings) == [
                 ("pg_stat_statements.max", "2000"),
                 ("work_mem", "8192"),
             ]
-            told = haop("adopt", container)
-            assert (told.code, "is already adopted" in told.out) == (0, True)
-            kept(haop, project, container, volume)
+            shown = haop("adopt", container)
+            assert (shown.code, "is already adopted" in shown.out) == (0, True)
+            assert_down_keeps_data(haop, project, container, volume)
         # Starting the old stack again neither starts a second server nor runs initdb over the data.
         docker("start", container)
-        wait_until(lambda: not state(container)["State"]["Running"], deadline=60, waiting_for=f"{container} to give up")
+        wait_until(lambda: not state(container)["State"]["Running"], deadline=60, waiting_for=f"{container} to exit")
         # Undo the adoption with the commands that the plan printed.
         for command in document["undo"]:
             subprocess.run(["sh", "-euc", command], check=True, capture_output=True)
@@ -187,7 +187,7 @@ def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
         assert psql(container, "SHOW maintenance_work_mem").strip() == "96MB"
         assert psql(container, "SELECT count(*) FROM pg_replication_slots").strip() == "0"
     finally:
-        ask(*compose, "down", "--volumes")
+        try_docker(*compose, "down", "--volumes")
 
 
 def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -197,7 +197,7 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")
     arguments = [part for variable in variables for part in ("--env", variable)]
     arguments += ["--publish", f"127.0.0.1:{port}:5432", "--volume", f"{name}:/var/lib/postgresql/data"]
-    with old(name, 15, *arguments), cluster_of(haop, project):
+    with existing_container(name, 15, *arguments), cluster_removed_afterwards(haop, project):
         psql(name, ROWS)
         rows = as_application(port, "shop")
         whole = foreign._MOVE
@@ -211,16 +211,16 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
         assert "run it again to resume: haop adopt" in done.err
         # Neither the old container nor the cluster starts on half a data directory.
         docker("start", name)
-        wait_until(lambda: not state(name)["State"]["Running"], deadline=60, waiting_for=f"{name} to give up")
+        wait_until(lambda: not state(name)["State"]["Running"], deadline=60, waiting_for=f"{name} to exit")
         done = haop("-C", "ha", "up")
         assert done.code == 1
         assert "run haop adopt again" in done.err
         monkeypatch.setattr(foreign, "_MOVE", whole)
         done = haop("adopt", name, "ha", "--yes")
         assert done.code == 0, done.err
-        replicated(project, rows)
+        assert_replicated(project, rows)
         assert as_application(port, "shop") == rows
-        kept(haop, project, name, name)
+        assert_down_keeps_data(haop, project, name, name)
 
 
 def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: Path) -> None:
@@ -230,20 +230,20 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
     data.mkdir()
     arguments = ["--env", f"POSTGRES_PASSWORD={PASSWORD}", "--env", "POSTGRES_DB=shop"]
     arguments += ["--publish", f"127.0.0.1:{port}:5432", "--volume", f"{data}:/var/lib/postgresql"]
-    with old(name, 18, *arguments), cluster_of(haop, project):
+    with existing_container(name, 18, *arguments), cluster_removed_afterwards(haop, project):
         psql(name, ROWS, user="postgres")
         rows = as_application(port, "postgres")
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
         assert done.code == 0, done.err
         assert haop("-C", "ha", "psql", "-c", "SELECT FROM orders").code == 0
-        replicated(project, rows)
+        assert_replicated(project, rows)
         assert as_application(port, "postgres") == rows
         # If the adopted volume holds a standby, `down --volumes` refuses to delete the only primary.
         (data / "18" / "haop" / "standby.signal").touch()
         done = haop("-C", "ha", "down", "--volumes", "--yes")
         assert (done.code, "db1" in done.err) == (2, True)
         (data / "18" / "haop" / "standby.signal").unlink()
-        kept(haop, project, name, str(data))
+        assert_down_keeps_data(haop, project, name, str(data))
         assert (data / "18" / "haop" / "PG_VERSION").read_text().strip() == "18"
         assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [types.NOTE]
 
@@ -254,7 +254,7 @@ def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: P
     arguments = [part for variable in variables for part in ("--env", variable)]
     arguments += ["--volume", f"{name}:/var/lib/postgresql/data"]
     assert "there is no container 'nobody'" in haop("adopt", "nobody").err
-    with old(name, 15, *arguments, command=("-c", "wal_level=logical")):
+    with existing_container(name, 15, *arguments, command=("-c", "wal_level=logical")):
         psql(name, "SELECT pg_create_logical_replication_slot('events', 'pgoutput')")
         psql(name, "SET password_encryption = 'md5'; CREATE ROLE legacy LOGIN PASSWORD 'unknown'")
         psql(name, "SET allow_in_place_tablespaces = on", "CREATE TABLESPACE elsewhere LOCATION ''")

@@ -12,7 +12,7 @@ from haop.adoption import container
 from haop.errors import HaopError
 from haop.system.programs import run
 from tests import support
-from tests.compose.stacks import ask, docker, loaded
+from tests.compose.stacks import docker, loaded, try_docker
 from tests.compose.test_adopt import require_image
 
 STACK = """\
@@ -77,7 +77,7 @@ class Stack:
             if (self.project / "haop.toml").exists():
                 with suppress(HaopError):
                     support.end(loaded(self.project))
-            ask("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
+            try_docker("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
 
 
 def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
@@ -194,7 +194,9 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
         assert theirs.read_bytes() == before
         assert stack.sql("SELECT count(*) FROM orders") == "1000"
-        ask("rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-adopted-{stack.name}-ha").split())
+        try_docker(
+            "rmi", *docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-adopted-{stack.name}-ha").split()
+        )
 
 
 def test_trust_authentication_is_refused_with_the_lines_to_change(haop, folder):

@@ -5,7 +5,7 @@ import pytest
 from haop.backup.choice import Target
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import await_archived, restored, take, with_repository, write
+from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
 from tests.compose import stacks
 from tests.compose.test_life import SCRIPTS, await_health, with_scripts
 from tests.pooler.support import answers, pooler_dsn, pooler_table
@@ -16,7 +16,7 @@ def shop():
     with support.folder() as folder:
 
         def change(made):
-            made = with_scripts(stacks.with_image(made, stacks.stand_in("busybox")), SCRIPTS)
+            made = with_scripts(stacks.with_image(made, stacks.build_test_image("busybox")), SCRIPTS)
             return stacks.more_toml(with_repository(made, folder / "backups"), pooler_table("compose"))
 
         with stacks.up_and_running(folder / "shop", change, postgres=18) as cluster:
@@ -44,7 +44,7 @@ def test_former_primary_is_rewound_and_its_diverged_wal_is_kept(shop, haop):
     shop.runtime.kill(old)
     support.promote_without_salvage(shop)
     succeeds(haop, shop, "rejoin", old, "--yes")
-    stacks.streaming(shop, new, old)
+    stacks.await_streaming(shop, new, old)
     assert "haop: rewind: diverged at" in stacks.log(shop, old)
     assert f"haop: WAL that only {old} has" in stacks.log(shop, old)
 
@@ -62,21 +62,21 @@ def test_a_failover_loses_no_row_and_the_pooler_follows(shop, haop):
 
 def test_backups_are_taken_verified_and_restored(shop, haop):
     write(shop, 1, 5)
-    take(shop, full=True)
+    take_backup(shop, full=True)
     write(shop, 6, 10)
-    take(shop)
+    take_backup(shop)
     succeeds(haop, shop, "restore-point", "good")
     write(shop, 11, 12)
     await_archived(shop)
     succeeds(haop, shop, "backup", "verify")
-    assert restored(shop, Target()) == {*range(1, 13)}
+    assert restored_rows(shop, Target()) == {*range(1, 13)}
     haop("-C", str(shop.project.root), "restore", "--to-name", "good", "--yes")
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
 
 
 def test_patroni_is_refused_before_anything_is_built(folder, haop):
     made = support.make_project(folder / "shop", runtime="hosts", postgres=18)
-    made = stacks.with_image(made, stacks.stand_in("busybox"))
+    made = stacks.with_image(made, stacks.build_test_image("busybox"))
     done = haop("-C", "shop", "up")
     assert (done.code, "Patroni cannot be added to the image haop-test-busybox" in done.err) == (2, True), done.err
-    assert stacks.left(made.project.spec.name) == []
+    assert stacks.leftovers(made.project.spec.name) == []

@@ -31,8 +31,8 @@ def refused(haop: Haop, folder: Path) -> Refusals:
 def shop(folder: Path) -> Iterator[Cluster]:
     """A rendered stack that was never started; it is removed afterwards."""
     made = support.make_project(folder / "shop", runtime="compose")
-    stacks.rendered(made)
-    with stacks.ended(made):
+    stacks.render_files(made)
+    with stacks.cleaned_up(made):
         yield made
 
 
@@ -41,16 +41,16 @@ def config(cluster: Cluster) -> Path:
 
 
 def nothing_was_made(cluster: Cluster) -> bool:
-    return stacks.left(cluster.project.spec.name) == []
+    return stacks.leftovers(cluster.project.spec.name) == []
 
 
 # --- Docker and Compose
 
 
-def refused_apart(where: Path, *arguments: str, says: tuple[str, ...], **more: Any) -> None:
+def refused_in_subprocess(where: Path, *arguments: str, says: tuple[str, ...], **more: Any) -> None:
     """Like `Refusals`, but in a subprocess: docker-py leaks a socket when the connection fails."""
     before = snapshot(where)
-    done = stacks.apart(where, *arguments, **more)
+    done = stacks.haop_subprocess(where, *arguments, **more)
     assert done.code == 2, done
     assert not done.out
     assert done.err.startswith("error: ")
@@ -64,7 +64,7 @@ def refused_apart(where: Path, *arguments: str, says: tuple[str, ...], **more: A
 def test_missing_docker_socket(shop: Cluster, folder: Path, command: str) -> None:
     nowhere = {**os.environ, "DOCKER_HOST": "unix:///nonexistent.sock"}
     says = ("Docker does not answer at", "/nonexistent.sock", "start Docker")
-    refused_apart(folder, "-C", "shop", command, says=says, env=nowhere)
+    refused_in_subprocess(folder, "-C", "shop", command, says=says, env=nowhere)
 
 
 def test_docker_refuses_connections(shop: Cluster, folder: Path) -> None:
@@ -72,29 +72,29 @@ def test_docker_refuses_connections(shop: Cluster, folder: Path) -> None:
         dead.bind(str(folder / "dead.sock"))
         environment = {**os.environ, "DOCKER_HOST": f"unix://{folder}/dead.sock"}
         says = ("Docker does not answer at", "dead.sock", "start Docker")
-        refused_apart(folder, "-C", "shop", "up", says=says, env=environment)
+        refused_in_subprocess(folder, "-C", "shop", "up", says=says, env=environment)
 
 
 def test_unknown_docker_context(shop: Cluster, folder: Path) -> None:
     environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
     says = ("there is no Docker context 'nowhere'", "docker context ls")
-    refused_apart(folder, "-C", "shop", "up", says=says, env={**environment, "DOCKER_CONTEXT": "nowhere"})
+    refused_in_subprocess(folder, "-C", "shop", "up", says=says, env={**environment, "DOCKER_CONTEXT": "nowhere"})
 
 
 @pytest.mark.core("other-user")
 def test_no_permission_on_docker_socket(folder: Path, other_user: dict[str, Any]) -> None:
     os.chown(folder, other_user["user"], other_user["group"])
-    who = {**other_user, "env": {**os.environ, "HOME": str(folder)}}
+    as_user = {**other_user, "env": {**os.environ, "HOME": str(folder)}}
     ports = str(support.free_ports(2))
-    made = stacks.apart(folder, "init", "shop", "--runtime", "compose", "--first-port", ports, **who)
+    made = stacks.haop_subprocess(folder, "init", "shop", "--runtime", "compose", "--first-port", ports, **as_user)
     assert made.code == 0, made.err
     says = ("no permission to connect to Docker at ", "join the group that owns the socket")
     for command in ("up", "status", "down"):
-        refused_apart(folder, "-C", "shop", command, says=says, **who)
+        refused_in_subprocess(folder, "-C", "shop", command, says=says, **as_user)
 
 
 @contextmanager
-def engine_of_the_past(where: Path) -> Iterator[str]:
+def fake_old_docker(where: Path) -> Iterator[str]:
     """A fake Docker 19.03, because real old versions are not available."""
 
     class Old(BaseHTTPRequestHandler):
@@ -123,7 +123,7 @@ def engine_of_the_past(where: Path) -> Iterator[str]:
 def test_docker_version_too_old(
     refused: Refusals, shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with engine_of_the_past(folder / "old.sock") as address, monkeypatch.context() as patch:
+    with fake_old_docker(folder / "old.sock") as address, monkeypatch.context() as patch:
         patch.setenv("DOCKER_HOST", address)
         refused("-C", "shop", "up", says=("Docker 19.03.15 is too old", "20.10 or newer"))
 
@@ -182,7 +182,7 @@ def test_port_in_use_by_a_process(refused: Refusals, shop: Cluster) -> None:
 
 
 @contextmanager
-def stranger(*arguments: str) -> Iterator[str]:
+def foreign_container(*arguments: str) -> Iterator[str]:
     """Run a container that does not belong to the cluster, and yield its name."""
     name = f"haop-test-stranger-{os.getpid()}"
     stacks.docker("run", "--detach", "--rm", "--name", name, *arguments, "redis:7")
@@ -194,7 +194,7 @@ def stranger(*arguments: str) -> Iterator[str]:
 
 def test_port_in_use_by_another_container(refused: Refusals, shop: Cluster) -> None:
     port = shop.project.spec.nodes[1].port
-    with stranger("--publish", f"127.0.0.1:{port}:6379") as name:
+    with foreign_container("--publish", f"127.0.0.1:{port}:6379") as name:
         refused("-C", "shop", "up", says=(f"port {port} of db2 is in use by the container {name}",))
     assert nothing_was_made(shop)
 
@@ -234,8 +234,8 @@ def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
         names = one.project.spec.name, two.project.spec.name
         config(one).write_text(config(one).read_text().replace(f'name = "{names[0]}"', 'name = "renamed"'))
         renamed = haop("-C", "one", "up")
-        told = f"the volumes of this cluster have its former name {names[0]}; as renamed it would start empty"
-        assert (renamed.code, told in renamed.err) == (2, True)
+        output = f"the volumes of this cluster have its former name {names[0]}; as renamed it would start empty"
+        assert (renamed.code, output in renamed.err) == (2, True)
         config(one).write_text(config(one).read_text().replace('name = "renamed"', f'name = "{names[0]}"'))
         stacks.docker(
             "run",
@@ -264,13 +264,13 @@ def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
 def test_another_folder_with_the_same_name(refused: Refusals, folder: Path, command: tuple[str, ...]) -> None:
     with stacks.up_and_running(folder / "one") as one:
         support.sql(one, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
-        name, before = one.project.spec.name, stacks.started(one)
+        name, before = one.project.spec.name, stacks.start_times(one)
         two = support.make_project(folder / "two", runtime="compose")
         edit(config(two), "^name = .*", f'name = "{name}"')
-        stacks.rendered(stacks.loaded(two.project.root))
+        stacks.render_files(stacks.loaded(two.project.root))
         says = (f"a Compose project named {name} already exists, from {folder}/one/stack",)
         refused("-C", "two", *command, says=says)
-        assert stacks.started(one) == before
+        assert stacks.start_times(one) == before
         assert support.sql(one, "db2", "SELECT answer FROM kept") == [(42,)]
 
 
@@ -278,8 +278,8 @@ def test_hand_edited_stack_file_is_kept(refused: Refusals, shop: Cluster) -> Non
     with (shop.project.stack / "compose.yaml").open("a") as file:
         file.write("# mine\n")
     for command in ("render", "up"):
-        told = refused("-C", "shop", command, says=("stack/compose.yaml was edited by hand", "haop.toml"))
-        assert "-# mine" in told
+        output = refused("-C", "shop", command, says=("stack/compose.yaml was edited by hand", "haop.toml"))
+        assert "-# mine" in output
     assert nothing_was_made(shop)
 
 
@@ -310,7 +310,7 @@ def test_password_in_env_does_not_match_the_volumes(haop: Haop, folder: Path) ->
         env, own = cluster.project.root / ".env", cluster.secrets
         edit(env, "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=another")
         (cluster.project.state / "secrets" / "superuser_password").unlink()
-        done = stacks.apart(folder, "-C", "shop", "up", seconds=90)
+        done = stacks.haop_subprocess(folder, "-C", "shop", "up", seconds=90)
         assert done.code == 1, done.err
         assert done.err.count("error: ") == 1
         assert "the server rejects the password in .env" in done.err
@@ -343,15 +343,15 @@ def test_disconnected_node_is_reported_and_reconnected_by_up(live: Cluster, haop
     networks = {"replication": [f"{name}-replication"], "apps": [name], "both": [name, f"{name}-replication"]}[which]
     for network in networks:
         stacks.docker("network", "disconnect", network, stacks.container(live, "db2"))
-    told = haop("-C", "shop", "status")
-    assert told.code == 3
-    assert "disconnected from the network" in told.out
+    output = haop("-C", "shop", "status")
+    assert output.code == 3
+    assert "disconnected from the network" in output.out
     for network in networks:
-        assert network in told.out.partition("disconnected from the network")[2]
-    before = stacks.started(live)
+        assert network in output.out.partition("disconnected from the network")[2]
+    before = stacks.start_times(live)
     done = haop("-C", "shop", "up")
     assert done.code == 0, done.err
-    assert stacks.started(live) == before
+    assert stacks.start_times(live) == before
     assert haop("-C", "shop", "status").code == 0
     for known in ("db2", "db2.replication"):
         assert stacks.execute(live, "db1", f"getent hosts {known}")
@@ -367,13 +367,13 @@ def test_oom_killed_node_is_reported_and_restarted_by_up(folder: Path, haop: Hao
         stacks.docker("update", "--restart", "no", stacks.container(cluster, "db2"))
         stacks.run_out_of_memory(cluster, "db2")
         assert stacks.inspect(cluster, "db2")["State"]["OOMKilled"]
-        told = haop("-C", "shop", "status")
-        assert told.code == 3
-        assert "db2 ran out of memory and was killed" in told.out
-        assert "raise compose.memory" in told.out
+        output = haop("-C", "shop", "status")
+        assert output.code == 3
+        assert "db2 ran out of memory and was killed" in output.out
+        assert "raise compose.memory" in output.out
         haop("-C", "shop", "up")
         assert cluster.runtime.state("db2").state is State.RUNNING
-        stacks.streaming(cluster, "db1", "db2")
+        stacks.await_streaming(cluster, "db1", "db2")
         # Docker forgets the OOM kill when the container is removed.
         assert haop("-C", "shop", "down").code == 0
         assert haop("-C", "shop", "up").code == 0

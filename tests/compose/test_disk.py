@@ -36,9 +36,11 @@ def test_clone_on_full_disk_is_removed_and_next_up_completes(folder: Path, haop:
         assert "db2 ended: the base backup from db1 failed" in failed.err
         assert "No space left on device" in failed.err
         assert "make room on the disk" in failed.err
-        assert docker("inspect", "-f", "{{.State.Running}}", f"{name}-db2-1").strip() == "false", "it tries no more"
+        assert docker("inspect", "-f", "{{.State.Running}}", f"{name}-db2-1").strip() == "false", (
+            "the clone is not retried"
+        )
         assert support.sql(cluster, "db1", "SELECT count(*) FROM pg_stat_replication") == [(0,)]
-        assert support.sql(cluster, "db1", "SELECT pg_is_in_recovery()") == [(False,)], "the primary goes on"
+        assert support.sql(cluster, "db1", "SELECT pg_is_in_recovery()") == [(False,)], "the primary keeps running"
         docker("rm", f"{name}-db2-1")
         docker("volume", "rm", small)
         done = haop("-C", str(cluster.project.root), "up")

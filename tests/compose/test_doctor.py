@@ -15,8 +15,8 @@ def test_doctor_finds_misconfigured_containers(folder: Path) -> None:
     web = '\n[web]\nimage = "busybox"\n[web.environment]\nDATABASE_URL = "postgres://shop@db2/shop"\n'
     cluster = stacks.more_toml(made, web)
     file, name = cluster.project.stack / "compose.yaml", cluster.project.spec.name
-    with stacks.ended(cluster):
-        stacks.rendered(cluster)
+    with stacks.cleaned_up(cluster):
+        stacks.render_files(cluster)
         right = file.read_text()
         wrong = right.replace('"127.0.0.1:', '"0.0.0.0:').replace("stop_grace_period: 2m", "stop_grace_period: 10s")
         wrong = wrong.replace("restart: unless-stopped", "restart: always")

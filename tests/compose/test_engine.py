@@ -132,31 +132,31 @@ def test_exiting_container_can_be_inspected_and_updated(folder: Path) -> None:
         host_config=client.create_host_config(binds=[f"{volume}:/kept"], network_mode="none"),
     )["Id"]
     try:
-        with ThreadPoolExecutor() as pool, over_at_the_end() as over:
-            looks = [pool.submit(until, over, lambda: containers.servers("db1"))]
-            looks += [pool.submit(until, over, lambda: containers.set_restart("db1", "no"))]
+        with ThreadPoolExecutor() as pool, stop_event() as stop:
+            jobs = [pool.submit(repeat_until, stop, lambda: containers.servers("db1"))]
+            jobs += [pool.submit(repeat_until, stop, lambda: containers.set_restart("db1", "no"))]
             for _ in range(25):
                 client.start(made)
                 time.sleep(0.1)
                 client.kill(made)
                 time.sleep(0.05)
-        assert [look.result() for look in looks] == [None, None]
+        assert [job.result() for job in jobs] == [None, None]
     finally:
         client.remove_container(made, force=True, v=True)
         client.remove_volume(volume)
 
 
 @contextmanager
-def over_at_the_end() -> Iterator[threading.Event]:
-    over = threading.Event()
+def stop_event() -> Iterator[threading.Event]:
+    stop = threading.Event()
     try:
-        yield over
+        yield stop
     finally:
-        over.set()
+        stop.set()
 
 
-def until(over: threading.Event, act: Callable[[], object]) -> None:
-    while not over.is_set():
+def repeat_until(stop: threading.Event, act: Callable[[], object]) -> None:
+    while not stop.is_set():
         act()
 
 
@@ -164,7 +164,7 @@ def test_exec_output_is_complete_when_it_arrives_with_the_headers(
     shop: Cluster, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On a busy machine the program exits before the client reads the response headers, so all arrives at once."""
-    with answers_in_one_piece(folder / "engine.sock") as address:
+    with buffering_proxy(folder / "engine.sock") as address:
         monkeypatch.setenv("DOCKER_HOST", address)
         containers = Containers(shop.project.spec.name, shop.secrets.cluster_id)
         done = run_inside(
@@ -178,7 +178,7 @@ def test_exec_output_is_complete_when_it_arrives_with_the_headers(
 
 
 @contextmanager
-def answers_in_one_piece(path: Path) -> Iterator[str]:
+def buffering_proxy(path: Path) -> Iterator[str]:
     """A proxy for the Docker socket that buffers responses until Docker is silent for 0.3 s."""
     real = engine_address().removeprefix("unix://")
 
@@ -186,17 +186,17 @@ def answers_in_one_piece(path: Path) -> Iterator[str]:
         def handle(self) -> None:
             with socket.socket(socket.AF_UNIX) as engine, suppress(BrokenPipeError):
                 engine.connect(real)
-                said, more = b"", b"-"
+                buffered, more = b"", b"-"
                 while more:
                     ready, _, _ = select.select((self.request, engine), (), (), 0.3)
                     if engine in ready:
-                        said += (more := engine.recv(65536))
+                        buffered += (more := engine.recv(65536))
                     elif self.request in ready:
                         more = self.request.recv(65536)
                         engine.sendall(more)
                     if not ready or not more:
-                        self.request.sendall(said)
-                        said = b""
+                        self.request.sendall(buffered)
+                        buffered = b""
 
     with socketserver.ThreadingUnixStreamServer(str(path), Relay) as server:
         server.daemon_threads = True

@@ -8,7 +8,7 @@ import pytest
 from haop.project import Project
 from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
-from tests.backup.support import await_archived, ended_afterwards, take, with_repository
+from tests.backup.support import await_archived, cleaned_up, take_backup, with_repository
 from tests.compose import stacks
 from tests.compose.test_life import with_scripts
 
@@ -34,7 +34,7 @@ def shop():
     with support.folder() as folder:
 
         def change(made):
-            return with_repository(stacks.with_image(made, stacks.stand_in("extension")), folder / "backups")
+            return with_repository(stacks.with_image(made, stacks.build_test_image("extension")), folder / "backups")
 
         parameters = {"maintenance_work_mem": "90MB"}
         with stacks.up_and_running(folder / "shop", change, postgres=17, parameters=parameters) as cluster:
@@ -89,22 +89,22 @@ def test_image_settings_survive_rewind_and_clone(shop, haop):
 
 def test_haop_toml_overrides_image_setting_by_reload(shop, haop):
     config = shop.project.root / "haop.toml"
-    before, started = config.read_text(), stacks.started(shop)
+    before, started = config.read_text(), stacks.start_times(shop)
     stacks.up(shop)
     for text, value in ((before.replace('maintenance_work_mem = "90MB"', ""), "70MB"), (before, "90MB")):
         config.write_text(text)
         stacks.up(stacks.loaded(shop.project.root))
         for node in ("db1", "db2"):
             assert settings(shop, node, ["maintenance_work_mem"]) == {"maintenance_work_mem": value}
-    assert stacks.started(shop) == started
+    assert stacks.start_times(shop) == started
 
 
 def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
-    take(shop)
+    take_backup(shop)
     await_archived(shop)
     place = shop.project.root.with_name(f"copy-{os.getpid()}")
     done = haop("-C", str(shop.project.root), "copy", str(place), f"--first-port={support.free_ports(2)}")
-    with ended_afterwards(place) as copy:
+    with cleaned_up(place) as copy:
         assert done.code == 0, done.err
         assert settings(copy, "db1") == SETTINGS
         archiving = "SELECT setting FROM pg_file_settings WHERE name = 'archive_command'"
@@ -114,7 +114,7 @@ def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
 def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, haop):
     made = with_scripts(support.make_project(folder / "shop", runtime="compose"), {"1.sh": b""})
     home = made.project.root / "initdb.d"
-    with stacks.ended(made):
+    with stacks.cleaned_up(made):
         for mode, text, reason in (
             (0o700, "", "the user postgres cannot read /docker-entrypoint-initdb.d"),
             (0o755, "false\ntrue", "the init script /docker-entrypoint-initdb.d/1.sh failed"),
@@ -132,8 +132,8 @@ def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, hao
 
 @pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
 def test_database_and_owner_can_have_any_name(folder, database, owner):
-    with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as made:
-        stacks.rendered(made)
+    with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as made:
+        stacks.render_files(made)
         named = Project(made.project.root, replace(made.project.spec, database=database, owner=owner))
         script = ComposeRuntime(named, "").render(made.services)["new_cluster.sh"]
         (named.stack / "new_cluster.sh").write_text(script)

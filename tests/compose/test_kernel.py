@@ -38,7 +38,7 @@ def shop() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def seen(shop: Cluster) -> ComposeRuntime:
+def observed_runtime(shop: Cluster) -> ComposeRuntime:
     """A new runtime object that has observed both nodes running and has no state from other tests."""
     made = ComposeRuntime(shop.project, support.containers(shop).stack.identity)
     for node in shop.project.spec.nodes:
@@ -54,33 +54,35 @@ def standby(shop: Cluster) -> Iterator[str]:
     up(shop, support.Quiet(), lambda _: True)
 
 
-def first_process(seen: ComposeRuntime, node: str) -> int:
-    found = seen.stack.containers.inspect(node)
+def first_process(observed_runtime: ComposeRuntime, node: str) -> int:
+    found = observed_runtime.stack.containers.inspect(node)
     assert found
     return int(found["State"]["Pid"])
 
 
-def test_dead_node_is_fenced_at_once_and_stays_fenced(seen: ComposeRuntime, standby: str) -> None:
-    assert not seen.data.fence_dead(standby)
-    os.kill(first_process(seen, standby), signal.SIGKILL)
-    wait_until(lambda: seen.data.fence_dead(standby), deadline=10, waiting_for="the fence")
-    assert seen.state(standby).fenced
-    seen.data.fence(standby)  # a failover completes the fence like this
-    found = seen.state(standby)
+def test_dead_node_is_fenced_at_once_and_stays_fenced(observed_runtime: ComposeRuntime, standby: str) -> None:
+    assert not observed_runtime.data.fence_dead(standby)
+    os.kill(first_process(observed_runtime, standby), signal.SIGKILL)
+    wait_until(lambda: observed_runtime.data.fence_dead(standby), deadline=10, waiting_for="the fence")
+    assert observed_runtime.state(standby).fenced
+    observed_runtime.data.fence(standby)  # a failover completes the fence like this
+    found = observed_runtime.state(standby)
     assert (found.state, found.fenced, found.intruder) == (State.STOPPED, True, None)
 
 
 def test_restarted_node_is_not_fenced_as_dead(
-    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+    observed_runtime: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The server started before the fence marker existed. A later start would be refused."""
     monkeypatch.setattr(Containers, "has_lost_its_first_process", lambda *_: True)
-    assert not seen.data.fence_dead(standby)
+    assert not observed_runtime.data.fence_dead(standby)
 
 
-def test_other_container_on_the_same_volume_prevents_fast_fencing(seen: ComposeRuntime, standby: str) -> None:
-    client, volume = seen.stack.containers.client, f"{seen.stack.spec.name}_{standby}"
-    image = seen.stack.containers.inspect(standby)
+def test_other_container_on_the_same_volume_prevents_fast_fencing(
+    observed_runtime: ComposeRuntime, standby: str
+) -> None:
+    client, volume = observed_runtime.stack.containers.client, f"{observed_runtime.stack.spec.name}_{standby}"
+    image = observed_runtime.stack.containers.inspect(standby)
     assert image
     made = client.create_container(
         image["Image"],
@@ -90,19 +92,19 @@ def test_other_container_on_the_same_volume_prevents_fast_fencing(seen: ComposeR
     )["Id"]
     client.start(made)
     try:
-        seen.stop(standby)
-        assert not seen.data.fence_dead(standby)
+        observed_runtime.stop(standby)
+        assert not observed_runtime.data.fence_dead(standby)
     finally:
         client.remove_container(made, force=True)
 
 
 def test_no_fast_fencing_if_kernel_shows_no_containers(
-    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+    observed_runtime: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulates Docker in a virtual machine, whose processes the host's kernel does not show."""
     monkeypatch.setattr(kernel, "is_of", lambda *_: False)
-    assert not seen.data.fence_dead(standby)
-    found = seen.state(standby)
+    assert not observed_runtime.data.fence_dead(standby)
+    found = observed_runtime.state(standby)
     assert (found.state, found.fenced) == (State.RUNNING, False)
 
 
@@ -142,7 +144,7 @@ def test_paused_primary_fails_over_while_docker_kill_hangs(shop: Cluster, monkey
 
 
 def test_fence_fails_if_docker_wrongly_reports_an_exit(
-    seen: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
+    observed_runtime: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Mocks: Docker has lost track of a container, and the user has no permission to kill it."""
 
@@ -154,8 +156,8 @@ def test_fence_fails_if_docker_wrongly_reports_an_exit(
         faking.setattr(containers, "_END_SECONDS", 0.1)
         faking.setattr(signal, "pidfd_send_signal", refuse)
         with pytest.raises(HaopError, match="which Docker reports as ended"):
-            seen.data.fence(standby)
-    assert not seen.state(standby).fenced
+            observed_runtime.data.fence(standby)
+    assert not observed_runtime.state(standby).fenced
 
 
 @pytest.fixture
@@ -200,7 +202,7 @@ def test_frozen_cgroup_is_detected_and_killed(
         assert kernel.runs(container)
         assert not kernel.is_frozen(sleeper.pid, container)
         (group / switch).write_text(frozen)
-        wait_until(lambda: kernel.is_frozen(sleeper.pid, container), deadline=30, waiting_for="it to be frozen")
+        wait_until(lambda: kernel.is_frozen(sleeper.pid, container), deadline=30, waiting_for="the cgroup to freeze")
         kernel.kill(container)
         assert sleeper.wait(30) == -signal.SIGKILL
         assert not kernel.runs(container)

@@ -32,17 +32,17 @@ from tests.conftest import SOAK, Haop
 ROWS = [(42,)]
 
 
-def keep_rows(cluster: Cluster, primary: str = "db1") -> None:
+def insert_rows(cluster: Cluster, primary: str = "db1") -> None:
     support.sql(cluster, primary, "CREATE TABLE kept AS SELECT 42 AS answer")
 
 
-def rows_are_kept(cluster: Cluster) -> None:
+def assert_rows_kept(cluster: Cluster) -> None:
     for node in cluster.engine.observe().reachable:
         assert support.sql(cluster, node.name, "SELECT answer FROM kept") == ROWS, node.name
 
 
 @contextmanager
-def only_primary_ever(cluster: Cluster, name: str) -> Iterator[None]:
+def assert_sole_primary(cluster: Cluster, name: str) -> Iterator[None]:
     """Poll every node's role during the block; no other node may be primary at any time."""
     own, over, seen = Cluster.of(cluster.project), threading.Event(), list[tuple[str, ...]]()
 
@@ -96,71 +96,71 @@ def fail_over(cluster: Cluster, haop: Haop) -> str:
 
 def test_a_pair_survives_a_power_cut_in_either_order(folder: Path, major: int) -> None:
     with stacks.up_and_running(folder / "shop", postgres=major) as cluster:
-        keep_rows(cluster)
+        insert_rows(cluster)
         for order, one_by_one in product(permutations(("db1", "db2")), (True, False)):
             print("order:", *order, "one by one" if one_by_one else "at once")
             cut_power(cluster)
-            with only_primary_ever(cluster, "db1"):
+            with assert_sole_primary(cluster, "db1"):
                 boot(cluster, order, one_by_one=one_by_one)
-                stacks.streaming(cluster, "db1", "db2")
-            rows_are_kept(cluster)
+                stacks.await_streaming(cluster, "db1", "db2")
+            assert_rows_kept(cluster)
 
 
 def test_three_nodes_after_a_failover_survive_a_power_cut_in_any_order(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop", nodes=3) as cluster:
-        keep_rows(cluster)
+        insert_rows(cluster)
         primary = fail_over(cluster, haop)
         (other,) = {"db2", "db3"} - {primary}
-        stacks.streaming(cluster, primary, other)
+        stacks.await_streaming(cluster, primary, other)
         every_order = list(permutations(stacks.nodes(cluster)))
         for order in random.sample(every_order, 3 if SOAK else 1):
             print("order, db1 fenced:", *order)
             cut_power(cluster)
-            with only_primary_ever(cluster, primary):
+            with assert_sole_primary(cluster, primary):
                 boot(cluster, order, one_by_one=random.random() < 0.5)
-                stacks.streaming(cluster, primary, other)
-                stacks.has_ended(cluster, "db1")
-            rows_are_kept(cluster)
+                stacks.await_streaming(cluster, primary, other)
+                stacks.await_exit(cluster, "db1")
+            assert_rows_kept(cluster)
         assert haop("-C", "shop", "rejoin", "db1", "--yes").code == 0
         for order in every_order if SOAK else random.sample(every_order, 1):
             print("order:", *order)
             cut_power(cluster)
-            with only_primary_ever(cluster, primary):
+            with assert_sole_primary(cluster, primary):
                 boot(cluster, order, one_by_one=random.random() < 0.5)
-                stacks.streaming(cluster, primary, "db1", other)
-            rows_are_kept(cluster)
+                stacks.await_streaming(cluster, primary, "db1", other)
+            assert_rows_kept(cluster)
 
 
 def test_a_restart_of_each_container_changes_no_role(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", redis=True) as cluster:
-        keep_rows(cluster)
+        insert_rows(cluster)
         for name in ("db2", "db1", "redis"):
-            with only_primary_ever(cluster, "db1"):
+            with assert_sole_primary(cluster, "db1"):
                 stacks.docker("restart", stacks.container(cluster, name))
-                stacks.streaming(cluster, "db1", "db2")
+                stacks.await_streaming(cluster, "db1", "db2")
                 wait_until(lambda name=name: stacks.running(cluster, name), deadline=60, waiting_for=name)  # type: ignore[misc]
                 assert stacks.inspect(cluster, name)["RestartCount"] == 0, stacks.log(cluster, name)[-500:]
-        rows_are_kept(cluster)
+        assert_rows_kept(cluster)
         assert "not properly shut down" not in stacks.log(cluster, "db1")
         support.await_health(cluster)
 
 
 def test_compose_down_and_up_keep_roles_and_data(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
-        keep_rows(cluster)
+        insert_rows(cluster)
         fail_over(cluster, haop)
         assert haop("-C", "shop", "rejoin", "db1", "--yes").code == 0
         stacks.compose(cluster, "down")
-        with only_primary_ever(cluster, "db2"):
+        with assert_sole_primary(cluster, "db2"):
             stacks.compose(cluster, "up", "--detach")
-            stacks.streaming(cluster, "db2", "db1")
-        rows_are_kept(cluster)
+            stacks.await_streaming(cluster, "db2", "db1")
+        assert_rows_kept(cluster)
 
 
 @pytest.mark.parametrize("new", [True, False], ids=["new", "reboot"])
 def test_up_waits_for_a_stack_that_is_already_starting(folder: Path, new: bool) -> None:
     """An operator logs in after a power cut, and types `haop up` at once."""
-    with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as cluster:
+    with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as cluster:
         refresh(cluster)
         if not new:
             stacks.up(cluster)
@@ -174,19 +174,19 @@ def test_up_waits_for_a_stack_that_is_already_starting(folder: Path, new: bool) 
 
 def test_fenced_primary_refuses_to_start_until_rejoin(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
-        keep_rows(cluster)
+        insert_rows(cluster)
         assert fail_over(cluster, haop) == "db2"
         assert stacks.restart_policy(cluster, "db1") == "no"
-        with only_primary_ever(cluster, "db2"):
+        with assert_sole_primary(cluster, "db2"):
             stacks.docker("start", stacks.container(cluster, "db1"))
-            stacks.has_ended(cluster, "db1")
+            stacks.await_exit(cluster, "db1")
         assert "refuse: fenced" in stacks.log(cluster, "db1")
-        told = haop("-C", "shop", "status")
-        assert told.code == 3
-        assert "db1 does not answer: fenced" in told.out
+        output = haop("-C", "shop", "status")
+        assert output.code == 3
+        assert "db1 does not answer: fenced" in output.out
 
         stacks.compose(cluster, "down")
-        with only_primary_ever(cluster, "db2"):
+        with assert_sole_primary(cluster, "db2"):
             stacks.compose(cluster, "up", "--detach")
             wait_until(lambda: "refuse: fenced" in stacks.log(cluster, "db1"), deadline=60, waiting_for="db1 to refuse")
             wait_until(lambda: cluster.engine.observe().primary, deadline=60, waiting_for="db2")
@@ -198,16 +198,16 @@ def test_fenced_primary_refuses_to_start_until_rejoin(folder: Path, haop: Haop) 
 
         done = haop("-C", "shop", "rejoin", "db1", "--yes")
         assert done.code == 0, done.err
-        stacks.streaming(cluster, "db2", "db1")
+        stacks.await_streaming(cluster, "db2", "db1")
         assert stacks.restart_policy(cluster, "db1") == "unless-stopped"
         assert haop("-C", "shop", "status").code == 0
-        rows_are_kept(cluster)
+        assert_rows_kept(cluster)
 
 
 # --- Without haop
 
 
-def redis_says(port: int, *commands: str) -> str:
+def redis_reply(port: int, *commands: str) -> str:
     with socket.create_connection(("127.0.0.1", port), timeout=10) as link, link.makefile("rwb") as stream:
         answer = ""
         for command in commands:
@@ -229,10 +229,10 @@ def test_a_new_cluster_boots_without_haop_and_up_finds_nothing_to_do(folder: Pat
     cluster = Cluster.of(load(folder / "shop"))
     spec, own = cluster.project.spec, cluster.secrets
     redis = spec.sidecars["redis"]
-    with stacks.ended(cluster):
+    with stacks.cleaned_up(cluster):
         stacks.compose(cluster, "up", "--detach")
         wait_until(lambda: answers(cluster, "db1"), deadline=stacks.SECONDS, waiting_for="db1 to answer")
-        stacks.streaming(cluster, "db1", "db2")
+        stacks.await_streaming(cluster, "db1", "db2")
 
         roles = support.sql(cluster, "db1", "SELECT rolname, rolsuper, rolreplication FROM pg_roles WHERE rolcanlogin")
         wanted = {own.replication_user: (False, True), own.rewind_user: (False, False)}
@@ -245,14 +245,14 @@ def test_a_new_cluster_boots_without_haop_and_up_finds_nothing_to_do(folder: Pat
             ]
         confirming = support.sql(cluster, "db1", "SHOW synchronous_standby_names")
         assert confirming == ([('ANY 1 ("db2")',)] if durability == "sync" else [("",)])
-        assert redis_says(redis.port, "PING").startswith("-NOAUTH")
-        assert redis_says(redis.port, f"AUTH {own.values['REDIS_PASSWORD']}", "PING") == "+PONG"
+        assert redis_reply(redis.port, "PING").startswith("-NOAUTH")
+        assert redis_reply(redis.port, f"AUTH {own.values['REDIS_PASSWORD']}", "PING") == "+PONG"
 
-        before = stacks.started(cluster)
+        before = stacks.start_times(cluster)
         done = haop("-C", "shop", "up")
         assert done.code == 0, done.err
         assert f"{name} is healthy" in done.out
-        assert stacks.started(cluster) == before
+        assert stacks.start_times(cluster) == before
 
 
 def answers(cluster: Cluster, node: str) -> bool:
@@ -271,16 +271,16 @@ def health(cluster: Cluster, node: str) -> tuple[str, str]:
     return found["Status"], found["Log"][-1]["Output"].strip() if found["Log"] else ""
 
 
-def await_health(cluster: Cluster, node: str, word: str, told: str) -> None:
+def await_health(cluster: Cluster, node: str, word: str, output: str) -> None:
     wait_until(
-        lambda: health(cluster, node) == (word, told),
+        lambda: health(cluster, node) == (word, output),
         deadline=stacks.SECONDS,
         pause=0.5,
-        waiting_for=f"{node} to be {word}: {told}",
+        waiting_for=f"{node} to be {word}: {output}",
     )
 
 
-def a_check_that_is_killed_does_no_harm(cluster: Cluster) -> None:
+def assert_killed_health_check_is_harmless(cluster: Cluster) -> None:
     """Docker kills only the check's shell. The postmaster inherits its children; their exit is no crash."""
     slow = """mkdir /tmp/slow; real=$(command -v psql)
         printf '#!/bin/sh\\nsleep 1\\nexec %s "$@"\\n' "$real" >/tmp/slow/psql
@@ -299,7 +299,7 @@ def test_health_check_reports_role_and_fails_without_streaming(folder: Path) -> 
     with stacks.up_and_running(folder / "shop") as cluster:
         await_health(cluster, "db1", "healthy", "primary")
         await_health(cluster, "db2", "healthy", "standby, streaming")
-        a_check_that_is_killed_does_no_harm(cluster)
+        assert_killed_health_check_is_harmless(cluster)
         support.sql(cluster, "db1", "CREATE TABLE kept (answer int)")
         there = "SELECT 1 WHERE to_regclass('kept') IS NOT NULL"
         wait_until(
@@ -364,7 +364,7 @@ def test_failed_init_script_is_reported_and_up_completes_after_fix(
     folder: Path, haop: Haop, script: str, bad: bytes, good: bytes
 ) -> None:
     cluster = with_scripts(support.make_project(folder / "shop", runtime="compose"), {**SCRIPTS, script: bad})
-    with stacks.ended(cluster):
+    with stacks.cleaned_up(cluster):
         failed = haop("-C", "shop", "up")
         assert failed.code == 1
         assert f"the init script /docker-entrypoint-initdb.d/{script} failed" in failed.err
@@ -382,17 +382,17 @@ def commands(cluster: Cluster, node: str) -> str:
     return stacks.docker("top", stacks.container(cluster, node), "-eo", "pid,args")
 
 
-def ends_by_itself(cluster: Cluster, node: str) -> None:
+def assert_stops_without_sigkill(cluster: Cluster, node: str) -> None:
     """Expect the exit code of the script's trap; SIGKILL after the grace period would give 137."""
     stacks.docker("stop", "--time", "60", stacks.container(cluster, node))
     assert stacks.inspect(cluster, node)["State"]["ExitCode"] == 143
 
 
 def test_node_waiting_for_primary_stops_without_sigkill(folder: Path) -> None:
-    with stacks.ended(support.make_project(folder / "shop", runtime="compose")) as cluster:
+    with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as cluster:
         stacks.compose(cluster, "up", "--detach", "--no-deps", "db2")
         wait_until(lambda: "sleep 1" in commands(cluster, "db2"), deadline=60, waiting_for="db2 to wait")
-        ends_by_itself(cluster, "db2")
+        assert_stops_without_sigkill(cluster, "db2")
 
 
 def test_node_cloning_from_hung_primary_stops_without_sigkill(folder: Path) -> None:
@@ -406,14 +406,14 @@ def test_node_cloning_from_hung_primary_stops_without_sigkill(folder: Path) -> N
         )
         stacks.docker("pause", stacks.container(cluster, "db1"))
         assert "pg_basebackup -D" in commands(cluster, "db2")
-        ends_by_itself(cluster, "db2")
+        assert_stops_without_sigkill(cluster, "db2")
         stacks.docker("unpause", stacks.container(cluster, "db1"))
         assert stacks.up(cluster).health is Health.HEALTHY
         assert support.sql(cluster, "db2", "SELECT count(*) FROM large") == [(300000,)]
 
 
 def exists(kind: str, name: str) -> bool:
-    return stacks.ask(kind, "inspect", name).returncode == 0
+    return stacks.try_docker(kind, "inspect", name).returncode == 0
 
 
 @pytest.mark.parametrize("moment", ["creating", "initialising", "cloning"])
@@ -427,7 +427,7 @@ def test_next_up_completes_after_ctrl_c(folder: Path, moment: str) -> None:
         node = {"initialising": "db1", "cloning": "db2"}[moment]
         return exists("container", stacks.container(cluster, node)) and stacks.running(cluster, node)
 
-    with stacks.ended(cluster):
+    with stacks.cleaned_up(cluster):
         argv = endless_up.argv(cluster.project.root)
         # Ctrl-C reaches the terminal's whole process group, including `docker compose`.
         with subprocess.Popen(
@@ -437,10 +437,10 @@ def test_next_up_completes_after_ctrl_c(folder: Path, moment: str) -> None:
                 wait_until(reached, deadline=60, pause=0.001, waiting_for=moment)
             finally:
                 os.killpg(process.pid, signal.SIGINT)
-            told, _ = process.communicate(timeout=120)
-        assert process.returncode == 130, told
-        assert "Traceback" not in told
-        assert "interrupted" in told
+            output, _ = process.communicate(timeout=120)
+        assert process.returncode == 130, output
+        assert "Traceback" not in output
+        assert "interrupted" in output
         if moment == "cloning":
             assert cluster.runtime.state("db2").state is not State.RUNNING
         assert stacks.up(cluster).health is Health.HEALTHY
@@ -488,8 +488,8 @@ def test_two_clusters_run_side_by_side(folder: Path, haop: Haop) -> None:
             assert support.sql(cluster, "db2", "SELECT name FROM kept") == [(cluster.project.spec.name,)]
             system = {node.server.system_identifier for node in cluster.engine.observe().reachable}
             assert len(system) == 1
-        before = stacks.started(two)
+        before = stacks.start_times(two)
         assert haop("-C", "one", "down", "--volumes", "--yes").code == 0
-        assert stacks.left(one.project.spec.name) == []
-        assert stacks.started(two) == before
+        assert stacks.leftovers(one.project.spec.name) == []
+        assert stacks.start_times(two) == before
         assert json.loads(haop("-C", "two", "status", "--json").out)["health"] == "healthy"

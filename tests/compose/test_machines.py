@@ -39,7 +39,7 @@ def test_a_container_whose_ports_are_null_holds_no_port(shop, monkeypatch):
 
 def test_only_mounted_files_get_the_selinux_container_label(shop):
     root = shop.project.root
-    stacks.rendered(shop)
+    stacks.render_files(shop)
     (root / "initdb.d").mkdir()
     (root / "stack" / "link").symlink_to(root / ".env")
     paths = [path for path in (root, *root.rglob("*")) if not path.is_symlink()]
@@ -48,7 +48,7 @@ def test_only_mounted_files_get_the_selinux_container_label(shop):
             os.setxattr(path, LABEL, HOME)
     except OSError as error:
         pytest.skip(f"cannot label files here: {error}")
-    stacks.rendered(shop)
+    stacks.render_files(shop)
     mounted = [path for path in paths if {root / "stack", root / ".haop/secrets"} & {path, *path.parents}]
     assert root / ".haop/secrets/db1/passfile" in mounted
     assert [path for path in paths if os.getxattr(path, LABEL) == SHARED] == mounted

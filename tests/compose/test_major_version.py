@@ -28,17 +28,17 @@ def test_up_refuses_an_image_of_another_major_version(folder, haop, deployment):
         done = haop("-C", "shop", "up")
         assert done.code == 2, done.err
         assert "the image postgres:17 has PostgreSQL 17; haop.toml says postgres = 18" in done.err
-        assert stacks.left(shop.project.spec.name) == []
+        assert stacks.leftovers(shop.project.spec.name) == []
     finally:
-        if stacks.left(shop.project.spec.name):
+        if stacks.leftovers(shop.project.spec.name):
             support.end(shop)
 
 
 def test_the_node_script_initialises_nothing_with_another_major_version(folder):
     """As with `docker compose up`, without haop."""
     shop = declare(support.make_project(folder / "shop", runtime="compose", postgres=18), 18, "postgres:17")
-    stacks.rendered(shop)
-    with stacks.ended(shop):
+    stacks.render_files(shop)
+    with stacks.cleaned_up(shop):
         shop.runtime.start(shop.services()["db1"])
         refusal = "refuse: the programs are of PostgreSQL 17; haop.toml says 18"
         wait_until(lambda: refusal in support.streaming(shop).last_decision("db1"), deadline=60, waiting_for=refusal)
@@ -72,12 +72,12 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
             done = haop("-C", "shop", *command)
             assert (done.code, f"set postgres = {actual} in haop.toml" in done.err) == (2, True), done.err
         assert haop("-C", "shop", "down").code == 0
-        mended = declare(shop, actual, f"postgres:{actual}")
+        corrected = declare(shop, actual, f"postgres:{actual}")
         done = haop("-C", "shop", "up")
         assert done.code == 0, done.err
         for node in ("db1", "db2"):
             assert support.sql(shop, node, "SELECT answer FROM kept") == [(42,)]
-            assert support.by_hand(mended, node, 'cat "$PGDATA.note"') == "note\n", "fence markers move, too"
+            assert support.by_hand(corrected, node, 'cat "$PGDATA.note"') == "note\n", "fence markers move, too"
 
         upgraded = declare(shop, declared, f"postgres:{declared}")
         while_running = haop("-C", "shop", "up", "--yes")

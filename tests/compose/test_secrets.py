@@ -27,7 +27,7 @@ from tests.compose import stacks
 from tests.conftest import Haop, wheel
 
 
-def awkward(made: Cluster) -> Cluster:
+def with_special_passwords(made: Cluster) -> Cluster:
     support.awkward_passwords(made.project.root)
     return stacks.loaded(made.project.root)
 
@@ -35,7 +35,10 @@ def awkward(made: Cluster) -> Cluster:
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
     """The default stack: two nodes and Redis."""
-    with support.folder() as where, stacks.up_and_running(where / "shop", awkward, redis=True) as cluster:
+    with (
+        support.folder() as where,
+        stacks.up_and_running(where / "shop", with_special_passwords, redis=True) as cluster,
+    ):
         yield cluster
 
 
@@ -50,22 +53,25 @@ def secret_values(cluster: Cluster) -> dict[str, str]:
     return found | {path.name: path.read_text().splitlines()[1] for path in keys}
 
 
-def of_each(say: Callable[[Cluster, str], str]) -> Callable[[Cluster], str]:
-    return lambda cluster: "\n".join(say(cluster, service) for service in stacks.services(cluster))
+def for_each_service(read_service: Callable[[Cluster, str], str]) -> Callable[[Cluster], str]:
+    return lambda cluster: "\n".join(read_service(cluster, service) for service in stacks.services(cluster))
 
 
 USERS = {"db1": "postgres", "db2": "postgres", "redis": "redis"}
 SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
     # each place that could leak a secret, and a word that proves that its output was read
-    "inspect": (of_each(lambda c, name: stacks.docker("inspect", stacks.container(c, name))), "com.docker.compose"),
+    "inspect": (
+        for_each_service(lambda c, name: stacks.docker("inspect", stacks.container(c, name))),
+        "com.docker.compose",
+    ),
     "config": (lambda c: stacks.compose(c, "config"), "replication"),
-    "logs": (of_each(stacks.log), "ready to accept connections"),
+    "logs": (for_each_service(stacks.log), "ready to accept connections"),
     "environment": (
-        of_each(lambda c, name: stacks.execute(c, name, "cat /proc/1/environ", user=USERS[name])),
+        for_each_service(lambda c, name: stacks.execute(c, name, "cat /proc/1/environ", user=USERS[name])),
         "POSTGRES_PASSWORD_FILE=",
     ),
     "processes": (
-        of_each(lambda c, name: stacks.docker("top", stacks.container(c, name), "-eo", "pid,args")),
+        for_each_service(lambda c, name: stacks.docker("top", stacks.container(c, name), "-eo", "pid,args")),
         "redis-server",
     ),
     "stack": (
@@ -73,7 +79,7 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
         "services:",
     ),
     "image": (
-        of_each(lambda c, name: stacks.docker("history", "--no-trunc", stacks.inspect(c, name)["Image"])),
+        for_each_service(lambda c, name: stacks.docker("history", "--no-trunc", stacks.inspect(c, name)["Image"])),
         "ENTRYPOINT",
     ),
 }
@@ -82,10 +88,10 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
 @pytest.mark.core("compose")
 @pytest.mark.parametrize("where", SHOWN)
 def test_no_secret_is_shown_by_docker(shop: Cluster, where: str) -> None:
-    look, word = SHOWN[where]
-    told = look(shop)
-    assert word in told
-    assert [key for key, value in secret_values(shop).items() if value in told] == []
+    read, word = SHOWN[where]
+    output = read(shop)
+    assert word in output
+    assert [key for key, value in secret_values(shop).items() if value in output] == []
 
 
 @pytest.mark.parametrize(("command", "word"), [
@@ -129,7 +135,7 @@ def test_psql_runs_in_container_if_host_has_none(shop: Cluster, folder: Path) ->
     environment = {**os.environ, "PATH": str(folder)}
 
     def psql(*arguments: str, stdin: str = "") -> support.Finished:
-        return stacks.apart(shop.project.root, "psql", *arguments, input=stdin, env=environment)
+        return stacks.haop_subprocess(shop.project.root, "psql", *arguments, input=stdin, env=environment)
 
     of_this = "FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
     ask = f"SELECT current_user, current_database(), pg_is_in_recovery(), ssl {of_this}"
@@ -149,7 +155,7 @@ def test_psql_runs_in_container_if_host_has_none(shop: Cluster, folder: Path) ->
     ) as sleeping:
         asleep = "SELECT pid FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep(250%'"
         wait_until(lambda: support.sql(shop, "db1", asleep), deadline=60, waiting_for="psql to sleep")
-        shown = "\n".join(look(shop) for look, _ in SHOWN.values())
+        shown = "\n".join(read(shop) for read, _ in SHOWN.values())
         shown += "".join(p.read_text() for p in Path("/proc").glob("[0-9]*/cmdline") if p.exists())
         support.sql(shop, "db1", asleep.replace("SELECT pid", "SELECT pg_terminate_backend(pid)", 1))
     assert sleeping.returncode == 1
@@ -190,8 +196,8 @@ def test_asyncpg_connects_with_strict_x509_verification(shop: Cluster, haop: Hao
     with zipfile.ZipFile(wheel("asyncpg", "3.13", folder)) as archive:
         archive.extractall(folder)
     (folder / "ask.py").write_text(ASYNCPG)
-    told = haop("-C", str(shop.project.root), "dsn", "--from", "network", "--format", "env", "--show-password")
-    (folder / "dsn").write_text(told.out)
+    output = haop("-C", str(shop.project.root), "dsn", "--from", "network", "--format", "env", "--show-password")
+    (folder / "dsn").write_text(output.out)
     ask = "SELECT current_user, pg_is_in_recovery(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
     answers = stacks.docker(
         "run",
@@ -264,7 +270,7 @@ def test_root_follows_no_symlink_planted_by_postgres(shop: Cluster) -> None:
     """Root writes secrets and deletes WAL kept from a rewind; a compromised server must not redirect either."""
     before = stacks.execute(shop, "db1", "cat /etc/passwd")
     planted = "ln -s /etc/passwd /run/haop/secrets/.new; ln -s /etc/passwd /run/haop/secrets/health_passfile.new"
-    stacks.ask("exec", "--user", "postgres", stacks.container(shop, "db1"), "sh", "-c", planted)
+    stacks.try_docker("exec", "--user", "postgres", stacks.container(shop, "db1"), "sh", "-c", planted)
     stacks.execute(shop, "db1", "sh /etc/haop/node.sh secrets", user="root")
     containers = support.containers(shop).data
     kept = containers._kept

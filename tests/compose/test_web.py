@@ -30,7 +30,7 @@ def with_web(*lines: str, source: str = IMAGE) -> Callable[[Cluster], Cluster]:
     return change
 
 
-def ask(cluster: Cluster) -> dict[str, Any]:
+def application_status(cluster: Cluster) -> dict[str, Any]:
     """The application's JSON status. The timeout is long: a connection may wait for a dead node."""
     web = cluster.project.spec.sidecars["web"]
     with urllib.request.urlopen(f"http://127.0.0.1:{web.port}/", timeout=60) as answer:
@@ -41,16 +41,16 @@ def ask(cluster: Cluster) -> dict[str, Any]:
 def await_answer(cluster: Cluster) -> dict[str, Any]:
     def answer() -> dict[str, Any] | None:
         try:
-            return ask(cluster)
+            return application_status(cluster)
         except OSError:
             return None
 
     return wait_until(answer, deadline=60, pause=0.1, waiting_for="the application to answer")
 
 
-def writes_to(cluster: Cluster, node: str) -> None:
+def await_writes_to(cluster: Cluster, node: str) -> None:
     wait_until(
-        lambda: ask(cluster)["write"] == [node, "read-write", None],
+        lambda: application_status(cluster)["write"] == [node, "read-write", None],
         deadline=60,
         pause=0.2,
         waiting_for=f"the application to write to {node}",
@@ -103,11 +103,11 @@ def test_an_application_writes_to_the_new_primary_without_a_restart(folder: Path
         stacks.docker(*({"killed": ("kill",), "removed": ("rm", "--force")}[gone]), stacks.container(cluster, "db1"))
         done = haop("-C", "shop", "failover", "--yes")
         assert done.code == 0, done.err
-        writes_to(cluster, "db2")
+        await_writes_to(cluster, "db2")
         done = haop("-C", "shop", "rejoin", "db1", "--yes")
         assert done.code == 0, done.err
-        assert ask(cluster)["write"] == ["db2", "read-write", None]
-        assert ask(cluster)["read"] == ["db1", "read-only", None]
+        assert application_status(cluster)["write"] == ["db2", "read-write", None]
+        assert application_status(cluster)["read"] == ["db1", "read-only", None]
         assert stacks.inspect(cluster, "web")["State"]["StartedAt"] == before
         assert stacks.inspect(cluster, "web")["RestartCount"] == 0
 
@@ -124,9 +124,9 @@ def test_secrets_in_environment_work_and_are_reported(folder: Path, haop: Haop) 
         assert found["environment"]["DATABASE_URL"].startswith(f"postgresql://shop:{own.database_password}@db1:5432,")
         assert found["environment"]["REDIS_URL"] == f"redis://:{own.values['REDIS_PASSWORD']}@redis:6379/0"
         assert not [name for name in found["environment"] if name.endswith("_FILE")]
-        told = haop("-C", "shop", "status", "--json")
-        assert told.code == 0, "good to know, and no more"
-        assert "secrets-in-environment" in {finding["code"] for finding in json.loads(told.out)["findings"]}
+        status = haop("-C", "shop", "status", "--json")
+        assert status.code == 0, "the finding is only informational"
+        assert "secrets-in-environment" in {finding["code"] for finding in json.loads(status.out)["findings"]}
         stack = "".join(path.read_text() for path in cluster.project.stack.rglob("*") if path.is_file())
         assert own.database_password not in stack
 
@@ -142,14 +142,14 @@ def test_password_invalid_in_a_url_is_refused(folder: Path, haop: Haop, password
         assert done.err.count("error: ") == 1
         assert "DATABASE_PASSWORD has characters that a URL cannot contain" in done.err
         assert password not in done.err
-    assert stacks.left(cluster.project.spec.name) == []
+    assert stacks.leftovers(cluster.project.spec.name) == []
 
 
 def test_password_invalid_in_a_url_works_in_files(folder: Path) -> None:
     made = with_web()(support.make_project(folder / "shop", runtime="compose"))
     env = made.project.root / ".env"
     env.write_text(env.read_text().replace(made.secrets.database_password, '"p@ss/w%rd it\'s"'))
-    with stacks.ended(stacks.loaded(made.project.root)) as cluster:
+    with stacks.cleaned_up(stacks.loaded(made.project.root)) as cluster:
         stacks.up(cluster)
         assert await_answer(cluster)["write"] == ["db1", "read-write", None]
 
@@ -182,7 +182,7 @@ def test_variable_missing_in_env_is_refused(folder: Path, haop: Haop) -> None:
         done = haop("-C", "shop", *command)
         assert done.code == 2, done
         assert ".env: NOWHERE is missing, but [web.environment] in haop.toml uses it" in done.err
-    assert haop("-C", "shop", "status").code == 4, "what does not start the application goes on"
+    assert haop("-C", "shop", "status").code == 4, "status does not need the variable"
 
 
 def test_an_application_is_built_from_its_folder(folder: Path) -> None:
@@ -210,9 +210,9 @@ def test_stopped_application_is_reported_and_restarted_by_up(folder: Path, haop:
     with stacks.up_and_running(folder / "shop", with_web()) as cluster:
         await_answer(cluster)
         stacks.docker(gone, *(("--force",) if gone == "rm" else ()), stacks.container(cluster, "web"))
-        told = haop("-C", "shop", "status", "--json")
-        assert told.code == 3
-        found = [finding for finding in json.loads(told.out)["findings"] if finding["code"] == "addon-down"]
+        status = haop("-C", "shop", "status", "--json")
+        assert status.code == 3
+        found = [finding for finding in json.loads(status.out)["findings"] if finding["code"] == "addon-down"]
         assert [finding["node"] for finding in found] == ["web"]
         before = {name: stacks.inspect(cluster, name)["State"]["StartedAt"] for name in stacks.nodes(cluster)}
         done = haop("-C", "shop", "up")

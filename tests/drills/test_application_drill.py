@@ -71,7 +71,7 @@ def test_unrecovered_application_is_reported(folder: Path, monkeypatch: pytest.M
         assert seen
         assert seen.failed_writes > 0
         assert seen.write_recovery_seconds is None
-        assert seen.cause == "unknown", "it has no endpoint that says more"
+        assert seen.cause == "unknown", "no error message matches a known cause"
         assert "application writes not recovered" in report.summary
 
 

@@ -21,7 +21,7 @@ from haop.project import intent
 from haop.runtimes.local import processes
 from haop.system import pids
 from tests import support
-from tests.backup.support import archived, take, write
+from tests.backup.support import archived, take_backup, write
 from tests.conftest import only_local
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
 from tests.hosts import test_three_hosts
@@ -83,7 +83,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
 def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         report = DrillRun(cluster, find(name), Quiet()).run()
     assert report.verdict.word is Result.PASSED, report.verdict.reasons
     copy = report.measured.restoration
@@ -134,12 +134,12 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
 def test_failover_report_has_the_guards_events(shop: Cluster) -> None:
     support.await_health(shop)  # the previous drill may end before the guard makes a standby synchronous again
     report = DrillRun(shop, find("kill"), Quiet()).run()
-    told = [(event.event, event.source) for event in report.events]
+    events = [(event.event, event.source) for event in report.events]
     by_guard = ["failure detected", "fenced", "promoted"]
     order = ["kill", *by_guard, "every standby streams"]
-    assert [event for event, _ in told if event in order] == order
-    assert ("first surviving write", "clients") in told, "a client may be quicker than the guard's note"
-    assert {source for event, source in told if event in by_guard} == {"guard"}
+    assert [event for event, _ in events if event in order] == order
+    assert ("first surviving write", "clients") in events, "a client may be quicker than the guard's note"
+    assert {source for event, source in events if event in by_guard} == {"guard"}
 
 
 def test_drills_pass_without_a_guard(folder: Path) -> None:

@@ -137,11 +137,11 @@ def test_overdue_drill_fails_status_only_with_strict(haop: Haop, shop: Cluster) 
     try:
         assert "overdue" not in haop(*status).out
         config.write_text(f'{text}\n[drills]\nevery = "1ms"\n')
-        told, strict = haop(*status), haop(*status, "--strict")
+        plain, strict = haop(*status), haop(*status, "--strict")
     finally:
         config.write_text(text)
-    assert (told.code, strict.code) == (0, 3)
-    assert "a drill is overdue: the last one was" in told.out
+    assert (plain.code, strict.code) == (0, 3)
+    assert "a drill is overdue: the last one was" in plain.out
 
 
 def test_drill_is_refused_during_a_long_transaction(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

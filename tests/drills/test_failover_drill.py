@@ -50,12 +50,12 @@ def shared(runtime: str) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def begun(shared: Cluster) -> datetime:
+def start_time(shared: Cluster) -> datetime:
     return datetime.now(UTC)
 
 
 @pytest.fixture(scope="module")
-def report(shared: Cluster, begun: datetime) -> Report:
+def report(shared: Cluster, start_time: datetime) -> Report:
     """One failover for the next three tests, which do not affect each other."""
     return drill(shared)
 
@@ -70,11 +70,13 @@ def test_synchronous_replication_is_restored_after_a_drill(shared: Cluster, repo
 
 
 @pytest.mark.core
-def test_drill_clients_do_not_flood_the_server_log(shared: Cluster, report: Report, begun: datetime) -> None:
+def test_drill_clients_do_not_flood_the_server_log(shared: Cluster, report: Report, start_time: datetime) -> None:
     names = [node.name for node in shared.project.spec.nodes]
-    told = [line for line in shared.runtime.logs(names, since=begun) if line.level in {"error", "fatal", "panic"}]
-    assert not [line for line in told if "haop_drill" in line.message], "no refused INSERT"
-    assert len(told) < 150, "clients that retry are told by each server; not hundreds of times"
+    errors = [
+        line for line in shared.runtime.logs(names, since=start_time) if line.level in {"error", "fatal", "panic"}
+    ]
+    assert not [line for line in errors if "haop_drill" in line.message], "no refused INSERT"
+    assert len(errors) < 150, "retrying clients do not flood the log"
 
 
 @pytest.mark.core
@@ -87,7 +89,9 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
     validated(stored)
     assert stored["verdict"] == "passed"
     ledger = ledger_file.load(shared.project.state / "drills" / f"{report.id}.ledger.gz")
-    assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, "it can be judged again"
+    assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, (
+        "the stored ledger gives the same verdict"
+    )
     # The chart counts the writers that follow the primary until their stop; each may get one more acknowledgement.
     assert 0 <= ledger.acknowledged() - sum(stored["acknowledged_per_bucket"]) <= len(ledger.writers)
     assert intent.read(shared.project) is None
@@ -128,7 +132,7 @@ def test_each_fault_loses_no_write_and_redundancy_is_restored(
         assert report.verdict.word is Result.PASSED, report.verdict.reasons
         assert (report.old_primary, report.new_primary) == ("db1", "db2")
         assert report.measured.lost == ()
-        assert report.measured.old_primary == (), "an old primary that goes on takes no write"
+        assert report.measured.old_primary == (), "a resumed old primary accepts no write"
         assert report.measured.acknowledged_before_fault > 50
         support.await_health(cluster)
         assert support.primary_of(cluster) == "db2"
@@ -213,12 +217,12 @@ def test_split_brain_of_unfenced_primary_is_detected(
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         real, calls = support.streaming(cluster).data.fence, []
 
-        def forgets_the_first_time(name: str) -> None:
+        def skip_first_fence(name: str) -> None:
             calls.append(name)
             if len(calls) > 1:
                 real(name)
 
-        monkeypatch.setattr(support.streaming(cluster).data, "fence", forgets_the_first_time)
+        monkeypatch.setattr(support.streaming(cluster).data, "fence", skip_first_fence)
         report = drill(cluster, fault)
         assert calls[0] == "db1"
         assert len(report.measured.old_primary) > 10

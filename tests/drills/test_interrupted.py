@@ -73,12 +73,12 @@ class Shop:
         if fault not in self.lengths:
             begun = time.monotonic()
             process = self.begin("run", fault, "--json")
-            said = process.communicate(timeout=120)
+            output = process.communicate(timeout=120)
             self.lengths[fault] = time.monotonic() - begun
-            lost = json.loads(said[0])["lost"]
-            assert not (lost and self.cluster.project.spec.synchronous), said
-            assert process.returncode == (3 if lost else 0), said
-            assert intent.read(self.cluster.project) is None, said
+            lost = json.loads(output[0])["lost"]
+            assert not (lost and self.cluster.project.spec.synchronous), output
+            assert process.returncode == (3 if lost else 0), output
+            assert intent.read(self.cluster.project) is None, output
         return self.lengths[fault]
 
     def order(self) -> list[tuple[object, ...]]:
@@ -98,7 +98,7 @@ class Shop:
         done = CliRunner().invoke(app, ["-C", str(self.cluster.project.root), "drill", "heal", "--yes"])
         assert done.exit_code == 0, (done.output, done.exception)
 
-    def assert_whole(self, content: list[tuple[object, ...]]) -> None:
+    def assert_healed(self, content: list[tuple[object, ...]]) -> None:
         """Assert health, no pending operation, no leftovers of the drill, and an unchanged table on every node."""
         cluster = self.cluster
         found = status.observe(cluster)
@@ -110,9 +110,9 @@ class Shop:
         drills = cluster.project.state / "drills"
         assert not history.history(cluster.project).damaged
         assert not drills.exists() or {path.suffix for path in drills.iterdir()} <= {".json", ".gz", ".html"}
-        self.assert_no_strays()
+        self.assert_no_orphans()
 
-    def assert_no_strays(self) -> None:
+    def assert_no_orphans(self) -> None:
         nodes = [node.name for node in self.cluster.project.spec.nodes]
         processes = [command for command in support.processes_in(self.cluster.project.root) if "-m haop" in command]
         if self.cluster.project.spec.runtime == "local":
@@ -122,8 +122,8 @@ class Shop:
             assert len(processes) == len(nodes), processes
         else:
             label = f"label=com.docker.compose.project={self.cluster.project.spec.name}"
-            said = run(("docker", "ps", "--all", "--filter", label, "--format", "{{.Names}}")).stdout.split()
-            assert len(said) == len(nodes), said
+            output = run(("docker", "ps", "--all", "--filter", label, "--format", "{{.Names}}")).stdout.split()
+            assert len(output) == len(nodes), output
             assert processes == []
 
 
@@ -148,7 +148,7 @@ def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     interrupt(shop.command("run", fault), at)
     assert intent.read(shop.cluster.project).is_drill
     shop.heal()
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 @pytest.mark.soak_only
@@ -159,22 +159,22 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
     content = shop.order()
     interrupt(shop.command("run", fault), LAST, sooner=instant)
     shop.heal()
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
 def test_sigint_or_sigterm_during_drill_prints_heal_command(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
     content = shop.order()  # the drill undoes this fault when it exits, before any heal
-    said = interrupt(shop.command("failover", "--fault", fault), f"before {_RUN}.react", number=ending)
-    assert "repair the cluster: haop drill heal" in said
+    output = interrupt(shop.command("failover", "--fault", fault), f"before {_RUN}.react", number=ending)
+    assert "repair the cluster: haop drill heal" in output
     services = [node.service for node in shop.cluster.engine.observe().nodes]
     assert not any(service.state is State.PAUSED or Problem.CUT_OFF in (service.remark or "") for service in services)
     found = {finding.code: finding for finding in status.observe(shop.cluster).findings}
     assert f"drill failover {fault} of " in found["interrupted"].message
     assert found["interrupted"].hint == "repair the cluster: haop drill heal"
     shop.heal()
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 @pytest.mark.parametrize("fault", ["pause", "kill"])
@@ -201,17 +201,17 @@ def test_sigint_during_fault_injection_is_deferred(shop: Shop, fault: str, monke
         signal.signal(signal.SIGINT, before)
     assert cluster.runtime.state(primary).state is (State.RUNNING if fault == "pause" else State.STOPPED)
     shop.heal()
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 def test_drill_interrupted_before_the_fault_leaves_nothing(shop: Shop) -> None:
     content, primary = shop.order(), support.primary_of(shop.cluster)
-    said = interrupt(shop.command("failover"), f"before {_RUN}.warm_up", number=signal.SIGINT)
-    assert "haop drill heal" not in said
+    output = interrupt(shop.command("failover"), f"before {_RUN}.warm_up", number=signal.SIGINT)
+    assert "haop drill heal" not in output
     assert support.primary_of(shop.cluster) == primary
     gone = lambda: not support.sql(shop.cluster, support.standby_of(shop.cluster), SCHEMA, database="shop")  # noqa: E731
     wait_until(gone, deadline=20, waiting_for="the standby to replay that")
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ def kill_drill_and_heal(shop, at, sooner=None):
     interrupt(shop.command("heal"), at, sooner=sooner)
     assert intent.read(shop.cluster.project).is_drill
     shop.heal()
-    shop.assert_whole(content)
+    shop.assert_healed(content)
 
 
 @pytest.mark.core
@@ -250,8 +250,8 @@ def test_interrupted_drill_is_healed_first_and_only_after_confirmation(shop: Sho
     assert "haop drill heal" in CliRunner().invoke(app, [*root, "drill", "failover"]).stderr
     assert cluster.runtime.state(old).fenced, "nothing was changed"
     assert up(cluster, Quiet()).health is Health.HEALTHY
-    assert support.primary_of(cluster) == old, "nobody was promoted, so nothing may be lost"
-    shop.assert_whole(content)
+    assert support.primary_of(cluster) == old, "no standby was promoted, so the primary must stay"
+    shop.assert_healed(content)
     nothing = CliRunner().invoke(app, [*root, "drill", "heal"])
     assert (nothing.exit_code, nothing.stdout) == (0, "nothing to repair: no drill or switchover was interrupted\n")
 
@@ -266,6 +266,6 @@ def test_heal_repoints_standby_to_the_new_primary(folder: Path, runtime: str, mo
         with pytest.raises(KeyboardInterrupt):
             DrillRun(cluster, find("kill"), Quiet()).run()
         found = cluster.engine.observe()
-        assert [node.name for node in found.standbys if not found.streams(node.name)], "the third follows nobody"
+        assert [node.name for node in found.standbys if not found.streams(node.name)], "the third node does not stream"
         assert up(cluster, Quiet()).health is Health.HEALTHY
         assert support.primary_of(cluster) != "db1"

@@ -38,7 +38,7 @@ EVENTS = (
 )
 
 
-def seen(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]:
+def report_with_ledger(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]:
     """A report with its ledger."""
     ledger = history(usual(), usual("writer 2", 2), lost=lost)
     values = {"measured": measure(ledger), "events": EVENTS, "bucket_span": (-1.0, 3.5), "promoted_by": Promoter.GUARD}
@@ -47,7 +47,7 @@ def seen(*, lost: tuple[int, ...] = (), **changes: Any) -> tuple[Report, Ledger]
 
 def hostile() -> tuple[Report, Ledger]:
     """A report with hostile text in every untrusted field: settings, names, server messages."""
-    made, ledger = seen(
+    made, ledger = report_with_ledger(
         lost=(7, 8),
         verdict=Verdict(Result.MISSED, (HOSTILE,)),
         note=HOSTILE,
@@ -64,10 +64,12 @@ def several(*reports: Report) -> Suite:
 
 
 PAGES: dict[str, Callable[[], str]] = {
-    "passed": lambda: run_page(*seen(), Evidence({"one.json": "0" * 64, "one.ledger.gz": "f" * 64}, LOSSY)),
+    "passed": lambda: run_page(
+        *report_with_ledger(), Evidence({"one.json": "0" * 64, "one.ledger.gz": "f" * 64}, LOSSY)
+    ),
     "hostile": lambda: run_page(*hostile()),
     "old": lambda: run_page(LOSSY, None),
-    "suite": lambda: suite_page(several(hostile()[0], seen()[0]), lambda _: seen()[1]),
+    "suite": lambda: suite_page(several(hostile()[0], report_with_ledger()[0]), lambda _: report_with_ledger()[1]),
 }
 
 
@@ -141,7 +143,7 @@ def test_html_report_shows_rto_and_rpo_with_targets() -> None:
 
 @pytest.mark.quick
 def test_hostile_text_is_sanitised_for_the_terminal() -> None:
-    made, suite = hostile()[0], several(hostile()[0], seen()[0])
+    made, suite = hostile()[0], several(hostile()[0], report_with_ledger()[0])
     for results in (made, suite, suite.series[0]):
         with OUT.capture() as printed:
             OUT.print(drawn(results))
@@ -156,7 +158,7 @@ def test_hostile_text_is_escaped_and_truncated_in_exports() -> None:
     assert max(sizes.values()) < 300 * 2**10, sizes
     assert "<script>" not in PAGES["hostile"]()
     assert "{{ 7*7 }}" in PAGES["hostile"](), "it is a text, and no template"
-    runs = several(hostile()[0], seen()[0])
+    runs = several(hostile()[0], report_with_ledger()[0])
     root = ET.fromstring(export.junit(runs))  # noqa: S314 - our own text
     suite = root[0]
     assert {key: suite.attrib[key] for key in ("tests", "failures", "errors", "skipped")} == {
@@ -165,7 +167,9 @@ def test_hostile_text_is_escaped_and_truncated_in_exports() -> None:
         "errors": "0",
         "skipped": "1",
     }
-    told = export.markdown(runs)
-    assert "<script>" not in told
-    assert len(told) < 10_000
-    assert len({line.count("|") for line in told.splitlines() if line.startswith("|")}) == 1, "each row has all cells"
+    markdown = export.markdown(runs)
+    assert "<script>" not in markdown
+    assert len(markdown) < 10_000
+    assert len({line.count("|") for line in markdown.splitlines() if line.startswith("|")}) == 1, (
+        "each row has all cells"
+    )

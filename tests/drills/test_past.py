@@ -98,7 +98,7 @@ def shop(folder: Path) -> Cluster:
     return support.make_project(folder / "shop")
 
 
-def keep(cluster: Cluster, *reports: Report) -> list[Path]:
+def store_reports(cluster: Cluster, *reports: Report) -> list[Path]:
     paths = [cluster.project.state / "drills" / f"{kept.id}.json" for kept in reports]
     for path, kept in zip(paths, reports, strict=True):
         store(path, kept)
@@ -113,7 +113,7 @@ def drawn(done: Report) -> str:
 
 
 def test_stored_report_round_trips(shop: Cluster, haop: Haop) -> None:
-    for kept, path in zip((report(), LOSSY), keep(shop, report(), LOSSY), strict=True):
+    for kept, path in zip((report(), LOSSY), store_reports(shop, report(), LOSSY), strict=True):
         assert history.read(path) == kept
         assert haop("-C", "shop", "drill", "show", kept.id).out == drawn(kept)
     done = haop("-C", "shop", "drill", "show", "last", "--json")
@@ -134,7 +134,7 @@ def test_reports_of_every_version_fit_their_schema_and_are_read(example: Path) -
 
 def test_history_is_newest_first_and_lists_damaged_reports(shop: Cluster, haop: Haop) -> None:
     assert haop("-C", "shop", "drill", "history").out == "no completed drills\n"
-    whole, _ = keep(shop, report(), LOSSY)
+    whole, _ = store_reports(shop, report(), LOSSY)
     whole.with_name("cut.json").write_text(whole.read_text()[:300])
     done = haop("-C", "shop", "drill", "history")
     assert done.code == 0
@@ -152,24 +152,24 @@ def test_history_is_newest_first_and_lists_damaged_reports(shop: Cluster, haop: 
 
 def test_regression_is_reported_and_can_fail_a_ci_job(shop: Cluster, haop: Haop) -> None:
     slow = report(40, measured=replace(MEASURED, write_recovery_seconds=2.0))
-    keep(shop, report(), report(30), slow)
+    store_reports(shop, report(), report(30), slow)
     job = ("-C", "shop", "drill", "history", "--fail-on-regression")
     done = haop(*job)
     assert done.code == 3
     assert "kill is worse than before: writes failed for 2.0 s, before for 0.25 s" in done.out
     assert json.loads(haop(*job, "--json").out)["regressions"]
-    keep(shop, report(50))
+    store_reports(shop, report(50))
     assert haop(*job).code == 0, "the last run is what counts"
-    keep(shop, replace(slow, id="20260131T100000-failover-kill", at=datetime(2026, 1, 31, 10, tzinfo=UTC)))
+    store_reports(shop, replace(slow, id="20260131T100000-failover-kill", at=datetime(2026, 1, 31, 10, tzinfo=UTC)))
     assert haop(*job, "--baseline", report().id).code == 3
-    keep(shop, replace(slow, id="20260130T100000-failover-kill", at=datetime(2026, 1, 30, 10, tzinfo=UTC)))
+    store_reports(shop, replace(slow, id="20260130T100000-failover-kill", at=datetime(2026, 1, 30, 10, tzinfo=UTC)))
     assert haop(*job, "--baseline", "20260130").code == 0, "it was as slow then"
     assert haop(*job, "--baseline", "1999").code == 2
 
 
 def test_application_results_are_shown_and_optional_in_old_reports(shop: Cluster, haop: Haop) -> None:
     older, seen = report(), report(30, application=SEEN)
-    first, last = keep(shop, older, seen)
+    first, last = store_reports(shop, older, seen)
     document = json.loads(first.read_text())
     first.write_text(json.dumps({key: value for key, value in document.items() if key != "application"}))
     assert history.read(first) == older
@@ -200,7 +200,7 @@ def test_the_history_fits_a_narrow_terminal() -> None:
 def test_drill_id_can_be_abbreviated_if_unique(shop: Cluster, haop: Haop) -> None:
     none = haop("-C", "shop", "drill", "show", "last")
     assert (none.code, none.err.splitlines()[-1]) == (2, "hint:  haop drill failover")
-    keep(shop, report(), LOSSY)
+    store_reports(shop, report(), LOSSY)
     assert haop("-C", "shop", "drill", "show", "20260131T0915").out == drawn(report())
     for wanted, says in (
         ("2026", "matches several drills"),
@@ -227,7 +227,7 @@ DAMAGE: list[tuple[str, Any]] = [
 
 def test_damaged_report_never_crashes_history(shop: Cluster, haop: Haop) -> None:
     """Each field in turn gets a wrong value: the report is either listed as damaged or still shown."""
-    (path,) = keep(shop, report())
+    (path,) = store_reports(shop, report())
     for key, value in DAMAGE:
         path.write_text(json.dumps({**report().document(), key: value}))
         found = history.history(shop.project)

@@ -35,8 +35,8 @@ def test_each_kind_of_write_anomaly_is_detected(folder: Path) -> None:
         with Workload(ledger, nodes, accounts.application).running():
             wait_until(lambda: min(map(len, ledger.transaction_writers)) > 200, deadline=60, waiting_for="transactions")
             cluster.runtime.pause("db1")  # the server later commits writes whose clients have timed out
-            gave_up = lambda: any(each.outcome is Outcome.INDETERMINATE for each in ledger.writers[0])  # noqa: E731
-            wait_until(gave_up, deadline=10, pause=0.01, waiting_for="a client to give up")
+            timed_out = lambda: any(each.outcome is Outcome.INDETERMINATE for each in ledger.writers[0])  # noqa: E731
+            wait_until(timed_out, deadline=10, pause=0.01, waiting_for="a client to time out")
             cluster.runtime.resume("db1")
             seen = ledger.acknowledged()
             wait_until(lambda: ledger.acknowledged() > seen + 20, deadline=30, waiting_for="writes again")
@@ -71,9 +71,9 @@ def test_history_is_exported_in_elle_format(folder: Path) -> None:
         f":value [[:append {first} 1] [:r {first} nil] [:append {second} 1] [:r {second} nil]]}}"
     )
     assert f":type :ok :process 0 :f :txn :value [[:append {first} 1] [:r {first} [1]]" in lines[1]
-    kinds_told = [re.findall(r":type :(\w+) :process (\d+)", line)[0] for line in lines]
-    for process in {process for _, process in kinds_told}:
-        own = [kind for kind, each in kinds_told if each == process]
+    exported_kinds = [re.findall(r":type :(\w+) :process (\d+)", line)[0] for line in lines]
+    for process in {process for _, process in exported_kinds}:
+        own = [kind for kind, each in exported_kinds if each == process]
         assert own[::2] == ["invoke"] * (len(own) // 2)
         assert "info" not in own[:-1], "a process without an answer does nothing more"
     assert "nil" not in lines[-1]

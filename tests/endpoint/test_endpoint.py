@@ -276,11 +276,14 @@ def test_a_client_of_another_network_is_rejected(shop):
 
         def is_ready(where):
             image = f"postgres:{shop.project.spec.postgres}"
-            return stacks.ask("run", "--rm", "--network", where, image, "pg_isready", "-h", endpoint).returncode == 0
+            return (
+                stacks.try_docker("run", "--rm", "--network", where, image, "pg_isready", "-h", endpoint).returncode
+                == 0
+            )
 
         assert (is_ready(shop.project.spec.name), is_ready(network)) == (True, False)
     finally:
-        stacks.ask("network", "disconnect", network, endpoint)
+        stacks.try_docker("network", "disconnect", network, endpoint)
         stacks.docker("network", "rm", network)
 
 

@@ -11,7 +11,7 @@ mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/sshd /run/lock
 until ip link show eth0 > /dev/null 2>&1; do sleep 0.02; done
 ip link set lo up
-# The others remember it for each address, also while a host is off.
+# A fixed MAC for each address: other hosts keep it in their ARP caches while this host is off.
 ip link set eth0 address "$(printf '02:00:00:00:00:%02x' "${address##*.}")"
 ip addr add "$address/24" dev eth0
 ip link set eth0 up

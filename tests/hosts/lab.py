@@ -122,17 +122,17 @@ class Host:
         run(("nsenter", f"--net=/proc/{self._first}/ns/net", *argv))
 
     @contextmanager
-    def far_from(self, other: "Host", delay: float) -> Iterator[None]:
+    def latency_to(self, other: "Host", delay: float) -> Iterator[None]:
         """Delay packets to the other host by `delay` seconds during the block."""
         argv = ("nsenter", f"--net=/proc/{self._first}/ns/net", sys.executable, "-m", "tests.hosts.far", other.address)
         with subprocess.Popen((*argv, str(delay))) as process:
             try:
-                wait_until(lambda: self._leads_far(other), deadline=10, waiting_for="the longer way")
+                wait_until(lambda: self._has_delayed_route(other), deadline=10, waiting_for="the delayed route")
                 yield
             finally:
                 process.kill()
 
-    def _leads_far(self, other: "Host") -> bool:
+    def _has_delayed_route(self, other: "Host") -> bool:
         route = ("ip", "route", "get", other.address)
         return "dev far" in run(("nsenter", f"--net=/proc/{self._first}/ns/net", *route)).stdout
 

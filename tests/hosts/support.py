@@ -23,7 +23,7 @@ from tests.conftest import Haop
 
 
 @contextmanager
-def succeeded(old: Cluster, where: Path) -> Iterator[Cluster]:
+def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
     """The project that `haop move` would create for the cluster: on this machine, on free ports, not started.
 
     Containers can reach its address, which `haop move --back` requires.
@@ -31,13 +31,13 @@ def succeeded(old: Cluster, where: Path) -> Iterator[Cluster]:
     subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
     # The bridge's gateway; a new Docker daemon does not report it yet.
     address = next(ipaddress.ip_network(subnet.strip()).hosts())
-    wishes = InitOptions(
+    options = InitOptions(
         name=f"{old.project.spec.name}-moved",
         nodes=2,
         first_port=support.free_ports(2, 11000, 500),
         hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
     )
-    config = move.successor(old, where, wishes).root / "haop.toml"
+    config = move.successor(old, where, options).root / "haop.toml"
     config.write_text(support.with_free_port_of_etcd(config.read_text()))
     cluster = Cluster.of(load(where))
     try:
@@ -56,7 +56,7 @@ def image(where: Path) -> str:
     return next(service.image for service in cluster.services().values() if service.build and service.image)
 
 
-def examined(haop: Haop, cluster: Cluster) -> dict[tuple[str, str | None], dict[str, str]]:
+def doctor_findings(haop: Haop, cluster: Cluster) -> dict[tuple[str, str | None], dict[str, str]]:
     """The findings of `haop doctor`, by code and node."""
     document = json.loads(haop("-C", str(cluster.project.root), "doctor", "--json").out)
     findings = (finding for check in document["checks"] for finding in check["findings"])

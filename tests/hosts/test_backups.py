@@ -10,7 +10,7 @@ import pytest
 from haop.backup.choice import Target
 from haop.cluster import Cluster
 from tests import support
-from tests.backup.support import archived, await_archived, repository, restored, take, write
+from tests.backup.support import archived, await_archived, repository, restored_rows, take_backup, write
 from tests.conftest import Haop, require_compose
 from tests.findings import assert_outcome, backup_disk
 
@@ -20,7 +20,7 @@ def shop() -> Iterator[Cluster]:
     require_compose()
     with archived("hosts") as cluster:
         write(cluster, 1, 10)
-        take(cluster)
+        take_backup(cluster)
         yield cluster
 
 
@@ -39,7 +39,7 @@ def test_archive_follows_switchover_and_table_is_restored(haop: Haop, shop: Clus
     assert done.code == 0, done.err
     assert re.search(r"^restored_\w+\.ledger has 20 rows", done.out, re.MULTILINE), done.out
     await_archived(shop)
-    assert restored(shop, Target()) == {*range(1, 6)}
+    assert restored_rows(shop, Target()) == {*range(1, 6)}
 
 
 def test_restore_drill_loses_no_write(haop: Haop, shop: Cluster) -> None:
@@ -58,7 +58,7 @@ def test_cluster_is_restored_and_archiving_continues(haop: Haop, shop: Cluster) 
     assert rows(shop) == known
     write(shop, 70, 70)
     await_archived(shop)
-    assert restored(shop, Target()) == {*known, 70}
+    assert restored_rows(shop, Target()) == {*known, 70}
     ((node, kept),) = re.findall(r"docker exec \S+-(db\d)-1 rm -rf (\S+)", done.out)
     assert support.by_hand(shop, node, f"ls {kept}/PG_VERSION")
 
@@ -67,8 +67,8 @@ def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> No
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)
     assert haop(*where, "down", "--volumes", "--yes").code == 0
-    beside = haop(*where, "up", "--yes")
-    assert (beside.code, "haop up --from-backup" in beside.err) == (2, True), beside.err
+    plain_up = haop(*where, "up", "--yes")
+    assert (plain_up.code, "haop up --from-backup" in plain_up.err) == (2, True), plain_up.err
     done = haop(*where, "up", "--from-backup", "--yes")
     assert_outcome(done, shop, backup_disk(shop))
     assert rows(shop) == known
@@ -85,5 +85,5 @@ def test_only_an_emptied_repository_is_reported_as_reinitialised(haop, shop):
     repository(shop).mkdir()
     haop(*where, "up")
     await_archived(shop)
-    take(shop)
+    take_backup(shop)
     assert_outcome(haop(*where, "status"), shop, {"backup-anew", *backup_disk(shop)})

@@ -7,7 +7,7 @@ import pytest
 from tests import support
 from tests.conftest import SEED, require_compose
 from tests.failure_points import START, VERIFIED, Timer, interrupt, when_unlocked
-from tests.hosts.support import Writer, succeeded
+from tests.hosts.support import Writer, move_target
 
 _FOLLOWS, _CAUGHT_UP = "after .*follow", "after checkpoint; the new cluster catches up"
 _STOPPED, _PROMOTED = "after stop ", "after (Patroni promotes|promote) "
@@ -33,15 +33,15 @@ def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(
 @pytest.mark.soak_only
 @pytest.mark.repeated(20)
 def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(haop, folder, repetition):
-    chance = random.Random(f"{SEED} {repetition}")
-    instant = Timer(chance.uniform(0, 1.5), chance.choice(_SINCE))
+    rng = random.Random(f"{SEED} {repetition}")
+    instant = Timer(rng.uniform(0, 1.5), rng.choice(_SINCE))
     kill_and_complete(haop, folder, VERIFIED, back=repetition % 2, sooner=instant)
 
 
 def kill_and_complete(haop, folder, at, back, sooner=None):
     require_compose()
     old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
-    with support.running(old), succeeded(old, folder / "new") as new:
+    with support.running(old), move_target(old, folder / "new") as new:
         where = ("-C", str(old.project.root))
         move, last = (*where, "move", "--yes", str(new.project.root)), new
         ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]

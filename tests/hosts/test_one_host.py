@@ -29,9 +29,9 @@ from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
-from tests.hosts.support import examined
+from tests.hosts.support import doctor_findings
 
-CLIENTS_SAY = "longest_write_gap_seconds"
+WRITE_GAP = "longest_write_gap_seconds"
 
 
 @pytest.fixture(scope="module")
@@ -125,7 +125,7 @@ def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cl
     report = json.loads(done.out)
     assert (done.code, report["reasons"]) == (0, [])
     assert (report["old_primary"], report["promoted_by"]) == (old, "patroni")
-    assert report[CLIENTS_SAY] < 13, "Patroni alone waits for at least 15 s"
+    assert report[WRITE_GAP] < 13, "Patroni alone waits for at least 15 s"
 
 
 def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:
@@ -149,12 +149,12 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
     first, second = shop.project.root, tmp_path / "clone"
     second.mkdir()
     shutil.copy(first / "haop.toml", second)
-    assert haop("-C", str(second), "status").code == 2, "without .env nobody gets in"
+    assert haop("-C", str(second), "status").code == 2, "status needs .env"
     joined = haop("-C", str(second), "join")
     assert joined.code == 0, joined.err
     assert (second / ".env").read_text() == (first / ".env").read_text()
     assert {path.stat().st_mode & 0o777 for path in (second / ".env", second / ".haop" / "tls" / "ca.key")} == {0o600}
-    assert haop("-C", str(second), "join").code == 2, "he has it"
+    assert haop("-C", str(second), "join").code == 2, "already joined"
     assert haop("-C", str(second), "status").code == 0
 
     known = (second / ".env").read_text()
@@ -209,7 +209,7 @@ def test_proxy_routes_to_primary_and_closes_sessions_on_switchover(haop: Haop, s
         assert link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,)
     config.write_text(before)
     assert haop("-C", root, "up", "--yes").code == 0
-    assert len(containers(shop)) == 5, "it is removed"
+    assert len(containers(shop)) == 5, "the proxy is removed"
 
 
 def succeeds(act: Callable[[], object]) -> bool:
@@ -230,7 +230,7 @@ def test_cluster_lock_names_its_holder_to_a_second_operator(haop: Haop, shop: Cl
         assert refused.code == 2
         assert "`haop switchover` has been running on this cluster since" in refused.err
         assert f"{actor()} on {platform.node()}" in refused.err
-        assert haop("-C", str(second), "status").code == 0, "who only looks may do so"
+        assert haop("-C", str(second), "status").code == 0, "status needs no lock"
     finally:
         lock.release()
 
@@ -240,7 +240,7 @@ def test_doctor_finds_patroni_config_drift_and_up_reverts_it(haop: Haop, shop: C
     assert isinstance(shop.engine, PatroniEngine)
 
     def found() -> set[str]:
-        return {code for code, _ in examined(haop, shop)}
+        return {code for code, _ in doctor_findings(haop, shop)}
 
     assert not found() & {"patroni-settings", "timeline-unknown"}
     slow = {"loop_wait": 10, "retry_timeout": 10, "failsafe_mode": False}
@@ -262,14 +262,14 @@ def test_etcd_and_patroni_require_a_client_certificate(shop: Cluster) -> None:
     places = shop.project.spec.places
     assert places
     ports = [places.etcd_port, places.etcd_port + 1, *(https.port_of(node) for node in shop.project.spec.nodes)]
-    stranger = ssl.create_default_context(cafile=str(shop.project.state / "tls" / "ca.crt"))
+    without_certificate = ssl.create_default_context(cafile=str(shop.project.state / "tls" / "ca.crt"))
     for port in ports:
-        link = http.client.HTTPSConnection("127.0.0.1", port, context=stranger, timeout=5)
+        link = http.client.HTTPSConnection("127.0.0.1", port, context=without_certificate, timeout=5)
         with closing(link), pytest.raises((ssl.SSLError, ConnectionError)):
-            ask(link)
+            request_health(link)
 
 
-def ask(link: http.client.HTTPSConnection) -> None:
+def request_health(link: http.client.HTTPSConnection) -> None:
     link.request("GET", "/health")
     link.getresponse()
 

@@ -40,7 +40,7 @@ SCRIPTS = {
 }
 CLIENT = "import psycopg, sys; print(psycopg.connect(sys.stdin.read().strip()).execute('SELECT 42').fetchone()[0])"
 FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read())"
-KNOCK = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
+CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
 
 
 def on(machine, *argv, given=None):
@@ -192,7 +192,7 @@ def test_each_node_has_its_hosts_watchdog_and_doctor_checks_it(rented):
 
 def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
     def reaches(port):
-        return on(rented.other, sys.executable, "-c", KNOCK, rented.hosts[0].address, port).returncode == 0
+        return on(rented.other, sys.executable, "-c", CONNECT, rented.hosts[0].address, port).returncode == 0
 
     public = f'[endpoint]\nlisten = "0.0.0.0"\nallow = ["{rented.address(50)}/32"]\n'
     with rented.edited(r"\Z", f"\n[pooler]\n[monitoring]\nexporter = true\n{public}"):

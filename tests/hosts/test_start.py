@@ -95,7 +95,9 @@ def test_outdated_env_is_reported(site, tmp_path):
 def test_paused_cluster_shuts_down_cleanly_and_up_reports_the_pause(site):
     primary = site.primary
     site.ok("guard", "pause")
-    wait_until(lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="it")
+    wait_until(
+        lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="the pause"
+    )
     site.ok("down")
     assert "Patroni is paused" in site.refused("up")
     assert survey(site.cluster.engine).found[primary].complete, "its last record is a shutdown checkpoint"

@@ -25,14 +25,14 @@ from haop.project import intent, load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import take, with_repository, write
+from tests.backup.support import take_backup, with_repository, write
 from tests.conftest import Haop
 from tests.drills.deployments import ON_THREE_HOSTS, REFUSED, obstacles
 from tests.findings import assert_outcome, backup_disk
 from tests.hosts.lab import Host
 from tests.hosts.site import Clients, Site
 from tests.hosts.site import machines as lab_of
-from tests.hosts.support import Writer, examined
+from tests.hosts.support import Writer, doctor_findings
 
 # docker-py leaves a socket to the garbage collector when a host refuses the connection.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
@@ -56,7 +56,7 @@ def test_up_ends_with_a_healthy_cluster_on_all_hosts(haop: Haop, lab: tuple[Clus
     assert [node.endpoint.host for node in cluster.engine.observe().reachable] == [host.address for host in machines]
     images = {cluster.runtime.state(node.name).image for node in cluster.project.spec.nodes}
     assert not [image for image in images if "@" in str(image)], "the digest of what each host builds is its own"
-    assert not [each for each in examined(haop, cluster).values() if each["severity"] == "error"]
+    assert not [each for each in doctor_findings(haop, cluster).values() if each["severity"] == "error"]
 
 
 @pytest.mark.parametrize("option", [(), ("--physical",)], ids=["import", "physical"])
@@ -78,12 +78,14 @@ def test_cnpg_export_has_working_connection_parameters(
 def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, (first, _, third) = lab
 
-    def told(code: str, node: str) -> str:
-        return examined(haop, cluster)[code, node]["message"]
+    def finding_message(code: str, node: str) -> str:
+        return doctor_findings(haop, cluster)[code, node]["message"]
 
-    assert not {"hosts-far", "host-port-closed", "packages-differ"} & {code for code, _ in examined(haop, cluster)}
-    with third.far_from(first, 0.08):
-        trip = re.search(r"takes (\d+) ms", told("hosts-far", "db3"))
+    assert not {"hosts-far", "host-port-closed", "packages-differ"} & {
+        code for code, _ in doctor_findings(haop, cluster)
+    }
+    with third.latency_to(first, 0.08):
+        trip = re.search(r"takes (\d+) ms", finding_message("hosts-far", "db3"))
         assert trip
         assert int(trip[1]) >= 80
     third.run(
@@ -91,11 +93,11 @@ def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tup
         "add table inet closed; add chain inet closed in { type filter hook input priority 0; };"
         "add rule inet closed in tcp dport 2380 drop",
     )
-    assert "port 2380 of etcd-h3" in told("host-port-closed", "db1")
+    assert "port 2380 of etcd-h3" in finding_message("host-port-closed", "db1")
     third.run("nft", "delete table inet closed")
     inside = ("docker", "-H", third.engine, "exec", "--user", "0", f"{cluster.project.spec.name}-db3-1")
     run((*inside, "dpkg", "--purge", "nftables"))
-    assert "nftables" in told("packages-differ", "db3")
+    assert "nftables" in finding_message("packages-differ", "db3")
     support.await_health(cluster)
 
 
@@ -113,7 +115,7 @@ def test_host_failure_loses_no_acknowledged_row(haop: Haop, lab: tuple[Cluster, 
 
     new = wait_until(replaced, deadline=90, waiting_for="another primary")
     assert support.sql(cluster, new, "SELECT count(*) FROM kept", database="shop") == [(1000,)]
-    assert cluster.runtime.state(old).state is State.UNKNOWN, "nobody knows whether it has stopped"
+    assert cluster.runtime.state(old).state is State.UNKNOWN, "the host is unreachable"
     assert status.observe(cluster).health is Health.DEGRADED
     done = haop("-C", str(cluster.project.root), "up", "--yes")
     assert done.code == 3, done.err
@@ -246,7 +248,7 @@ def test_restore_works_with_backups_on_a_standbys_host(
     if support.primary_of(cluster) == home:
         assert haop(*where, "switchover", "--yes").code == 0
     write(cluster, 1, 10)
-    take(cluster)
+    take_backup(cluster)
     assert haop(*where, "restore-point", "good").code == 0
     write(cluster, 11, 20)
     old = support.primary_of(cluster)

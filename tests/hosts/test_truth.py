@@ -82,11 +82,11 @@ def docker(lab):
     return act
 
 
-def found(cluster):
+def findings_by_code(cluster):
     return {finding.code: finding for finding in status.observe(cluster).findings}
 
 
-def lines(done):
+def json_lines(done):
     assert done.code == 0, done.err
     return [json.loads(line) for line in done.out.splitlines()]
 
@@ -127,7 +127,7 @@ def bloat_etcd(cluster):
 
 def test_keys_without_effect_are_reported(shop, command):
     with edited(shop, "[objectives]", '[guard]\nenabled = false\n[local]\nuser = "ops"\n[objectives]') as cluster:
-        finding = found(cluster)["key-ignored"]
+        finding = findings_by_code(cluster)["key-ignored"]
         assert (finding.severity, finding.message.rpartition(": ")[2]) == (Severity.INFO, "guard.enabled, local.user")
         assert command("status").code == 0
 
@@ -155,10 +155,10 @@ def test_ssh_alias_keeps_its_case_and_refused_forwarding_is_reported(shop, lab):
 
 def test_logs_include_etcd(command, docker):
     docker("restart", "etcd-h3")
-    entries = lines(command("logs", "--json", "--since", "1m", "--level", "warning", "--node", "etcd-h1"))
+    entries = json_lines(command("logs", "--json", "--since", "1m", "--level", "warning", "--node", "etcd-h1"))
     assert {each["node"] for each in entries} == {"etcd-h1"}
     assert not [each for each in entries if '"ts"' in each["message"]]
-    assert {"db1", "etcd-h1", "haop"} <= {each["node"] for each in lines(command("logs", "--json"))}
+    assert {"db1", "etcd-h1", "haop"} <= {each["node"] for each in json_lines(command("logs", "--json"))}
 
 
 def test_a_watcher_defragments_etcd(shop, docker):
@@ -181,7 +181,7 @@ def test_etcd_nospace_alarm_blocks_commands_until_doctor_clears_it(shop, command
     ask_etcd(shop, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
     with pytest.raises(ConnectionFailed, match="space exceeded"):
         ask_etcd(shop, "lease/grant", TTL=5)
-    findings = found(shop)
+    findings = findings_by_code(shop)
     assert findings["etcd-full"].hint == "haop doctor --fix"
     assert "etcd-silent" not in findings
     for name in ("up", "switchover"):
@@ -189,7 +189,7 @@ def test_etcd_nospace_alarm_blocks_commands_until_doctor_clears_it(shop, command
         assert (refused.code, "NOSPACE" in refused.err) == (2, True), refused.err
 
     assert "disarm its alarm" in command("doctor", "--fix").err
-    assert "etcd-full" not in found(shop)
+    assert "etcd-full" not in findings_by_code(shop)
     assert max(etcd_sizes(shop)) < 4 * MB
     ask_etcd(shop, "lease/grant", TTL=5)
 
@@ -203,11 +203,11 @@ def test_pause_by_another_operator_shows_in_events_and_status(shop, command, hao
     primary = support.primary_of(shop)
     try:
         for root in (shop.project.root, other):
-            actions = [each["action"] for each in lines(haop("-C", str(root), "events", "--json"))]
+            actions = [each["action"] for each in json_lines(haop("-C", str(root), "events", "--json"))]
             assert (actions.count("guard pause"), actions.count("init")) == (1, 1)
         wait_until(lambda: shop.engine.ask(primary, "/patroni").body.get("pause"), deadline=30, waiting_for="the pause")
         docker("pause", primary)
-        assert {"no-primary", "guard-paused"} <= found(shop).keys()
+        assert {"no-primary", "guard-paused"} <= findings_by_code(shop).keys()
     finally:
         shop.runtime.resume(primary)
         assert command("guard", "resume").code == 0
@@ -219,7 +219,9 @@ def test_a_switchover_waits_for_a_standby_that_is_starting(shop, command, docker
     done = command("switchover", "--to", name, "--yes")
     assert done.code == 0, done.out + done.err
     assert support.primary_of(shop) == name
-    assert [each["node"] for each in lines(command("events", "--json")) if each["action"] == "switchover"][-1] == name
+    assert [each["node"] for each in json_lines(command("events", "--json")) if each["action"] == "switchover"][
+        -1
+    ] == name
 
 
 def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
@@ -236,7 +238,7 @@ def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
         assert "the disk of db1 is full" in done.out
     finally:
         docker("exec", "db1", "rm", f"{DATA}.filler")
-    assert "disk-full" not in found(shop)
+    assert "disk-full" not in findings_by_code(shop)
 
 
 def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
@@ -257,11 +259,11 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
             shop.runtime.kill(node.name)
         wait_until(has_lost_both, deadline=30, waiting_for="Patroni to notice")
         write = waiting_write(pool, "one_copy")
-        assert "commits are blocked" in found(strict)["sync-unsatisfied"].message
+        assert "commits are blocked" in findings_by_code(strict)["sync-unsatisfied"].message
 
         dynamic_configuration.converge(shop.engine, primary)
         write.result()
-        assert "on the primary only" in found(shop)["sync-unsatisfied"].message
+        assert "on the primary only" in findings_by_code(shop)["sync-unsatisfied"].message
 
         dynamic_configuration.converge(strict.engine, primary)
         write = waiting_write(pool, "two_copies")
@@ -288,7 +290,7 @@ def test_stalled_watcher_keeps_live_leader_key_and_failover_is_logged(shop, comm
 
     def deletions():
         return sum(
-            "its key is deleted" in each["message"] for each in lines(command("logs", "--json", "--node", watcher))
+            "its key is deleted" in each["message"] for each in json_lines(command("logs", "--json", "--node", watcher))
         )
 
     def links_to_etcd():
@@ -316,7 +318,7 @@ def test_stalled_watcher_keeps_live_leader_key_and_failover_is_logged(shop, comm
     docker("start", old)
 
     def failovers():
-        events = lines(command("events", "--json"))
+        events = json_lines(command("events", "--json"))
         return [each["node"] for each in events if (each["actor"], each["action"]) == ("patroni", "failover")]
 
     wait_until(lambda: failovers()[-1:] == [new], deadline=30, pause=0.5, waiting_for="the failover in the events")
@@ -336,6 +338,6 @@ def test_standby_missing_wal_needs_rebuild(shop, command):
     wait_until(is_replaced, deadline=60, pause=0.5, waiting_for="Patroni to replace the lost slot")
     done = command("up", "--yes")
     assert (done.code, f"haop rebuild {name}" in done.err) == (1, True), done.out + done.err
-    assert f"haop rebuild {name}" in found(shop)["wal-removed"].hint
+    assert f"haop rebuild {name}" in findings_by_code(shop)["wal-removed"].hint
     done = command("rebuild", name, "--yes")
     assert done.code == 0, done.out + done.err

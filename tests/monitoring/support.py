@@ -27,19 +27,19 @@ from tests.support import Quiet
 
 
 @contextmanager
-def watched(receiver: Receiver, tables: str = "", *, runtime: str = "compose", **wishes: Any) -> Iterator[Cluster]:
+def monitored(receiver: Receiver, tables: str = "", *, runtime: str = "compose", **options: Any) -> Iterator[Cluster]:
     """A running cluster with `[monitoring]`, whose Prometheus has metrics."""
     require_compose()
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime=runtime, guard=runtime == "compose", **wishes)
+        made = support.make_project(folder / "shop", runtime=runtime, guard=runtime == "compose", **options)
         config = made.project.root / "haop.toml"
         config.write_text(f"{config.read_text()}\n[monitoring]\nport = {support.free_ports(20)}\n{tables}")
-        with support.running(telling(made, receiver.url)) as cluster:
-            await_sight(cluster)
+        with support.running(with_notify_urls(made, receiver.url)) as cluster:
+            await_scrape(cluster)
             yield cluster
 
 
-def telling(cluster: Cluster, *urls: str) -> Cluster:
+def with_notify_urls(cluster: Cluster, *urls: str) -> Cluster:
     """Write NOTIFY_URLS and HEARTBEAT_URL to .env and reload the cluster; the next `up` applies them."""
     env = cluster.project.root / ".env"
     kept = [line for line in env.read_text().splitlines() if not line.startswith(("NOTIFY_URLS", "HEARTBEAT_URL"))]
@@ -48,23 +48,23 @@ def telling(cluster: Cluster, *urls: str) -> Cluster:
     return Cluster.of(load(cluster.project.root))
 
 
-def told_elsewhere(cluster: Cluster, *urls: str) -> None:
+def change_notify_urls(cluster: Cluster, *urls: str) -> None:
     """Change the notification URLs of a running cluster."""
-    up(telling(cluster, *urls), Quiet(), lambda _: True)
-    await_sight(cluster)
+    up(with_notify_urls(cluster, *urls), Quiet(), lambda _: True)
+    await_scrape(cluster)
 
 
-def await_sight(cluster: Cluster) -> None:
+def await_scrape(cluster: Cluster) -> None:
     """Wait for a fresh scrape of the guard: Prometheus also keeps samples from before its restart."""
     begun = time.time()
 
-    def sees() -> bool:
+    def has_scraped() -> bool:
         try:
             return bool(prometheus.ask(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
         except HaopError:  # Prometheus is starting
             return False
 
-    wait_until(sees, deadline=60, pause=0.5, waiting_for="the guard's metrics in Prometheus")
+    wait_until(has_scraped, deadline=60, pause=0.5, waiting_for="the guard's metrics in Prometheus")
 
 
 @contextmanager
@@ -99,6 +99,6 @@ def series(port: int, expression: str) -> list[dict[str, Any]]:
         return list(json.load(answer)["data"]["result"])
 
 
-def from_containers() -> str:
+def docker_bridge_address() -> str:
     """The address at which a container reaches this machine."""
     return str(psutil.net_if_addrs()["docker0"][0].address)

@@ -96,9 +96,9 @@ def fired(where: Path, changes: dict[str, str], minute: int, only: str | None = 
     file = where / "test.yml"
     file.write_text(yaml.safe_dump(test))
     done = subprocess.run((tool, "test", "rules", str(file)), capture_output=True, text=True, check=False)
-    said = done.stdout + done.stderr
-    assert "alertname" in said or not done.returncode, said
-    return set(re.findall(r"alertname: ?(\w+)", said))
+    output = done.stdout + done.stderr
+    assert "alertname" in output or not done.returncode, output
+    return set(re.findall(r"alertname: ?(\w+)", output))
 
 
 def test_healthy_cluster_fires_no_alert(tmp_path: Path) -> None:

@@ -14,23 +14,23 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import await_sight, from_containers, told_elsewhere, watched
+from tests.monitoring.support import await_scrape, change_notify_urls, docker_bridge_address, monitored
 
 
 @pytest.fixture(scope="module")
 def receiver() -> Iterator[Receiver]:
     require_compose()
-    with Receiver(from_containers()).running() as running:
+    with Receiver(docker_bridge_address()).running() as running:
         yield running
 
 
 @pytest.fixture(scope="module")
 def shop(receiver: Receiver) -> Iterator[Cluster]:
-    with watched(receiver) as cluster:
+    with monitored(receiver) as cluster:
         yield cluster
 
 
-def drilled(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, Any]]:
+def run_alert_drill(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, Any]]:
     """Run `haop drill alert`; return the exit code and the result of the last alert."""
     done = haop("-C", str(shop.project.root), "drill", "alert", *arguments, "--json")
     return done.code, json.loads(done.out)["alerts"][-1]
@@ -38,7 +38,7 @@ def drilled(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, dict[str, 
 
 def test_no_primary_alert_and_its_resolution_are_delivered(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     before = support.primary_of(shop)
-    code, result = drilled(haop, shop, "no-primary", "--yes")
+    code, result = run_alert_drill(haop, shop, "no-primary", "--yes")
     assert (code, result["word"]) == (0, "passed"), result
     name = shop.project.spec.name
     assert f"{name}: drill: No node accepts writes" in receiver.titles()
@@ -50,41 +50,41 @@ def test_no_primary_alert_and_its_resolution_are_delivered(haop: Haop, shop: Clu
 
 
 def test_failed_receiver_is_reported(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
-    told_elsewhere(shop, receiver.url, "json://127.0.0.1:9/")  # no server listens on port 9
-    code, result = drilled(haop, shop, "--heartbeat")
+    change_notify_urls(shop, receiver.url, "json://127.0.0.1:9/")  # no server listens on port 9
+    code, result = run_alert_drill(haop, shop, "--heartbeat")
     assert (code, result["receivers"]) == (3, {"json (address 1)": True, "json (address 2)": False}), result
     assert "json (address 2) did not accept the message" in result["reason"]
-    told_elsewhere(shop, receiver.url)
+    change_notify_urls(shop, receiver.url)
     receiver.broken = True
     try:
-        code, result = drilled(haop, shop, "--heartbeat")
+        code, result = run_alert_drill(haop, shop, "--heartbeat")
     finally:
         receiver.broken = False
     assert (code, result["receivers"]) == (3, {"json (address 1)": False}), result
 
 
 def test_failed_receiver_is_retried(shop: Cluster, receiver: Receiver) -> None:
-    with Receiver(from_containers()).running() as late:
+    with Receiver(docker_bridge_address()).running() as late:
         late.broken = True
-        told_elsewhere(shop, receiver.url, late.url)
+        change_notify_urls(shop, receiver.url, late.url)
         with prometheus.drilled(shop, prometheus.TEST):
             wait_until(lambda: late.refused, deadline=60, waiting_for="the first attempt")
             late.broken = False
             wait_until(late.titles, deadline=60, waiting_for="the second attempt")
         assert "drill:" not in late.titles()[0], "this drill has not said that it causes that alert"
-    told_elsewhere(shop, receiver.url)
+    change_notify_urls(shop, receiver.url)
 
 
 def test_dead_alertmanager_and_dead_guard_are_reported(haop: Haop, shop: Cluster) -> None:
     found = "for i in /proc/[0-9]*; do grep -q ^prometheus-aler $i/comm && kill -STOP ${i#/proc/}; done; true"
     support.containers(shop).stack.containers.execute(Monitoring.name, "sh", "-c", found, user="9090")
-    code, result = drilled(haop, shop, "--heartbeat")
+    code, result = run_alert_drill(haop, shop, "--heartbeat")
     assert (code, result["word"]) == (3, "missed"), result
     assert "Alertmanager sends nothing" in result["reason"]
     shop.runtime.kill(Monitoring.name)
     shop.runtime.start(shop.services()[Monitoring.name])
-    await_sight(shop)
+    await_scrape(shop)
     process.stop(shop.project)
-    code, result = drilled(haop, shop, "--heartbeat")
+    code, result = run_alert_drill(haop, shop, "--heartbeat")
     assert (code, result["word"]) == (5, "inconclusive"), result
     assert "guard" in result["reason"]

@@ -20,7 +20,7 @@ from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, take
+from tests.backup.support import archived, take_backup
 from tests.conftest import require
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.support import prometheus_of, series
@@ -33,7 +33,7 @@ REPORT = {"verdict": "passed", "write_recovery_seconds": 0.25, "lost_writes": 0}
 
 
 @contextmanager
-def eventful(runtime: str, major: int) -> Iterator[Cluster]:
+def cluster_with_all_metrics(runtime: str, major: int) -> Iterator[Cluster]:
     """A cluster with a backup, a drill report and a failover, so that every metric has a value."""
     more = f'times = ["03:00"]\n{pooler_table(runtime)}'
     with archived(runtime, postgres=require(major, runtime), durability="sync", guard=True, more=more) as cluster:
@@ -42,7 +42,7 @@ def eventful(runtime: str, major: int) -> Iterator[Cluster]:
         again = Cluster.of(load(cluster.project.root))
         up(again, Quiet())
         await_watching(again)
-        take(again)
+        take_backup(again)
         (again.project.state / "drills").mkdir(exist_ok=True)
         (again.project.state / "drills" / "20260101T000000-failover.json").write_text(json.dumps(REPORT))
         old = support.primary_of(again)
@@ -65,10 +65,10 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
 
 @pytest.mark.core
 def test_scrape_has_every_metric_and_needs_little_cpu(runtime: str, major: int) -> None:
-    with eventful(runtime, major) as shop:
-        every_metric_has_a_series(shop)
-        every_expression_has_a_series(shop)
-        it_costs_little(shop)
+    with cluster_with_all_metrics(runtime, major) as shop:
+        assert_every_metric_has_a_series(shop)
+        assert_every_expression_has_a_series(shop)
+        assert_scrape_is_cheap(shop)
         standby = support.standby_of(shop)
         shop.runtime.pause(standby)
         try:
@@ -79,13 +79,13 @@ def test_scrape_has_every_metric_and_needs_little_cpu(runtime: str, major: int) 
         assert ({"node": standby}, 0.0) in found["haop_standby_streaming"]
 
 
-def every_metric_has_a_series(shop: Cluster) -> None:
+def assert_every_metric_has_a_series(shop: Cluster) -> None:
     found: dict[str, list[tuple[dict[str, str], float]]] = {}
 
     def missing() -> set[str]:
         with suppress(OSError):  # the metrics process starts after the guard, at low priority
             found.update(scraped(shop))
-        return {metric.name for metric in METRICS} - found.keys() - without(shop)
+        return {metric.name for metric in METRICS} - found.keys() - unavailable_metrics(shop)
 
     # Expensive metrics are refreshed once a minute, and the archive may still be switching to the new primary.
     with suppress(DeadlineExceeded):
@@ -97,17 +97,17 @@ def every_metric_has_a_series(shop: Cluster) -> None:
     assert time.time() - found["haop_last_failover_timestamp_seconds"][0][1] < 600
 
 
-def without(shop: Cluster) -> set[str]:
+def unavailable_metrics(shop: Cluster) -> set[str]:
     """The metrics that this build of PostgreSQL cannot have."""
     return set() if shop.runtime.tls else {"haop_certificate_expiry_timestamp_seconds"}
 
 
-def every_expression_has_a_series(shop: Cluster) -> None:
+def assert_every_expression_has_a_series(shop: Cluster) -> None:
     """Query a real Prometheus for the expressions of the alerts, the dashboard and the documentation."""
     wanted = {panel.expression for line in LINES for panel in line} | {metric.name for metric in METRICS}
     wanted |= {name for rule in ALERTS.values() for name in re.findall(r"haop_\w+", rule["expr"])}
     # haop_finding exists only during a problem; haop_alert_test only with [monitoring], which the drill tests.
-    wanted -= {"haop_finding", "haop_alert_test", *without(shop)}
+    wanted -= {"haop_finding", "haop_alert_test", *unavailable_metrics(shop)}
     with prometheus_of(shop) as port:
 
         def missing() -> set[str]:
@@ -118,12 +118,12 @@ def every_expression_has_a_series(shop: Cluster) -> None:
         assert not missing()
 
 
-def it_costs_little(shop: Cluster) -> None:
+def assert_scrape_is_cheap(shop: Cluster) -> None:
     """On an idle machine a scrape takes a fifth of this limit."""
     running = guarding.running_guard(shop.project)
     assert running
-    beside = psutil.Process(running.pid).children(recursive=True)
-    process = next(each for each in beside if "haop.cli.monitoring_process" in each.cmdline())
+    children = psutil.Process(running.pid).children(recursive=True)
+    process = next(each for each in children if "haop.cli.monitoring_process" in each.cmdline())
     before = sum(process.cpu_times()[:2])
     for _ in range(50):
         scraped(shop)

@@ -18,13 +18,13 @@ from tests import support
 from tests.conftest import Haop
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import telling
+from tests.monitoring.support import with_notify_urls
 from tests.support import Quiet
 
 pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
 
 
-def with_notices(cluster: Cluster, url: str) -> Cluster:
+def with_notify(cluster: Cluster, url: str) -> Cluster:
     root = cluster.project.root
     config, env = root / "haop.toml", root / ".env"
     config.write_text(config.read_text().replace("# [notify]", "[notify]"))
@@ -36,7 +36,7 @@ def with_notices(cluster: Cluster, url: str) -> Cluster:
 def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, haop: Haop) -> None:
     with support.folder() as folder, Receiver().running() as receiver, Receiver().running() as other:
         made = support.make_project(folder / "shop", runtime=runtime, guard=True)
-        with support.running(with_notices(made, f"{other.url} {receiver.url}")) as shop:
+        with support.running(with_notify(made, f"{other.url} {receiver.url}")) as shop:
             assert haop("-C", str(shop.project.root), "notify", "test").code == 0
             assert receiver.titles() == [f"{shop.project.spec.name}: a test"]
             await_watching(shop)
@@ -61,7 +61,7 @@ def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, hao
 def test_heartbeat_works_without_notify_table_but_notify_test_is_refused(folder: Path, haop: Haop) -> None:
     with Receiver().running() as receiver:
         made = support.make_project(folder / "shop", guard=True)
-        with support.running(telling(made, receiver.url)) as shop:
+        with support.running(with_notify_urls(made, receiver.url)) as shop:
             done = haop("-C", str(shop.project.root), "notify", "test")
             assert (done.code, receiver.titles()) == (2, [])
             assert "add [notify]" in done.err
@@ -91,9 +91,9 @@ def test_invalid_notify_url_is_not_logged(url: str, monkeypatch: pytest.MonkeyPa
 @pytest.mark.quick
 def test_failover_is_notified_but_up_is_not() -> None:
     assert of_act("shop", "up", "done", None, None) is None
-    told = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
-    assert told
-    assert (told.title, told.text, told.notify_type) == (
+    failover = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
+    assert failover
+    assert (failover.title, failover.text, failover.notify_type) == (
         "shop: db2 is the primary now",
         "db1: its process ended",
         NotifyType.WARNING,

@@ -13,10 +13,10 @@ from haop.monitoring import prometheus
 from haop.monitoring.dashboard import LINES
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import take
+from tests.backup.support import take_backup
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import watched
+from tests.monitoring.support import monitored
 from tests.monitoring.test_alerts import ALERTS
 
 # Metrics that no watcher has (commands run on the operators' machines, and certificates last for ten years), and
@@ -42,8 +42,8 @@ def shop(receiver: Receiver) -> Iterator[Cluster]:
     with support.folder() as folder:
         tables = f'exporter = true\n[backup]\nrepository = "{folder}"\ntimes = ["03:00"]'
         settings = {"archive_mode": "on", "archive_command": "true"}
-        with watched(receiver, tables, runtime="hosts", durability="sync", parameters=settings) as cluster:
-            take(cluster)
+        with monitored(receiver, tables, runtime="hosts", durability="sync", parameters=settings) as cluster:
+            take_backup(cluster)
             yield cluster
 
 

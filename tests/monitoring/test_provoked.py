@@ -19,11 +19,11 @@ from haop.project.audit import record
 from haop.runtimes.hosts.stack import packed
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import take
+from tests.backup.support import take_backup
 from tests.conftest import require_compose
 from tests.guard.conftest import await_primary
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import from_containers, watched
+from tests.monitoring.support import docker_bridge_address, monitored
 from tests.monitoring.test_alerts import ALERTS, RULES
 
 # Lower the thresholds that need hours or gigabytes; the rest of each rule stays unchanged.
@@ -50,18 +50,18 @@ every = "1d"
 @pytest.mark.matrix_only
 def test_every_alert_reaches_a_webhook() -> None:
     require_compose()
-    with Receiver(from_containers()).running() as receiver, support.folder() as folder, ExitStack() as until:
+    with Receiver(docker_bridge_address()).running() as receiver, support.folder() as folder, ExitStack() as until:
         tables = TABLES.format(port=support.free_ports(1), folder=folder)
         settings = {"archive_mode": "on", "archive_command": "true"}
-        shop = until.enter_context(watched(receiver, tables, durability="sync", parameters=settings))
-        take(shop)
-        hurry(shop)
-        for provoke in (drilled, replaced, neglected, two_primaries):
+        shop = until.enter_context(monitored(receiver, tables, durability="sync", parameters=settings))
+        take_backup(shop)
+        lower_thresholds(shop)
+        for provoke in (drill_alerts, failover_alerts, operator_mistakes, two_primaries):
             until.enter_context(provoke(shop))
-        wait_until(lambda: told(shop) >= {*ALERTS}, deadline=240, pause=1, waiting_for="all alerts")
+        wait_until(lambda: delivered_alerts(shop) >= {*ALERTS}, deadline=240, pause=1, waiting_for="all alerts")
 
 
-def hurry(shop: Cluster) -> None:
+def lower_thresholds(shop: Cluster) -> None:
     """Reload the rules with thresholds of seconds instead of hours."""
     text, containers = RULES.read_text(), support.containers(shop).stack.containers
     for long, short in SOONER.items():
@@ -72,7 +72,7 @@ def hurry(shop: Cluster) -> None:
     containers.execute(Monitoring.name, "sh", "-c", reload, user="9090")
 
 
-def told(shop: Cluster) -> set[str]:
+def delivered_alerts(shop: Cluster) -> set[str]:
     """The alerts that the webhook has accepted."""
     found = set()
     for line in shop.runtime.logs([Monitoring.name]):
@@ -83,18 +83,18 @@ def told(shop: Cluster) -> set[str]:
 
 
 @contextmanager
-def drilled(shop: Cluster) -> Iterator[None]:
+def drill_alerts(shop: Cluster) -> Iterator[None]:
     """Provoke the alerts that `haop drill alert` can provoke."""
     for each in (*alerts.PROVOCATIONS, alerts.TEST):
         with prometheus.drilled(shop, each.name), each.broken(shop):
             # The guard refreshes expensive metrics after each event, otherwise once a minute.
             record(shop.project, "test", each.name)
-            wait_until(lambda: each.alert in told(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
+            wait_until(lambda: each.alert in delivered_alerts(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
     yield
 
 
 @contextmanager
-def replaced(shop: Cluster) -> Iterator[None]:
+def failover_alerts(shop: Cluster) -> Iterator[None]:
     """Provoke a failover."""
     wait_until(lambda: shop.engine.observe().streams(support.standby_of(shop)), deadline=90, waiting_for="the standby")
     old = support.primary_of(shop)
@@ -105,12 +105,12 @@ def replaced(shop: Cluster) -> Iterator[None]:
 
 
 @contextmanager
-def neglected(shop: Cluster) -> Iterator[None]:
+def operator_mistakes(shop: Cluster) -> Iterator[None]:
     """Provoke the alerts for an operator's mistakes and omissions, all at once."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     guard_hold.pause(shop.project, None, "a test")
-    with support.connect(shop, primary, shop.accounts.application) as sleepy:
-        sleepy.execute("BEGIN")
+    with support.connect(shop, primary, shop.accounts.application) as idle_session:
+        idle_session.execute("BEGIN")
         signal_replay(shop, standby, "STOP")
         for statement in (
             "SELECT pg_create_physical_replication_slot('left', true)",
@@ -132,7 +132,7 @@ def neglected(shop: Cluster) -> Iterator[None]:
 def two_primaries(shop: Cluster) -> Iterator[None]:
     """Promote a standby by hand while the guard is paused."""
     others = {*ALERTS} - {"HaopTwoPrimaries"}
-    wait_until(lambda: told(shop) >= others, deadline=200, pause=1, waiting_for="the others")
+    wait_until(lambda: delivered_alerts(shop) >= others, deadline=200, pause=1, waiting_for="the others")
     signal_replay(shop, standby := support.standby_of(shop), "CONT")
     support.sql(shop, standby, "SELECT pg_promote()")
     yield

@@ -98,7 +98,7 @@ def pooled(
             folder / "shop", runtime=runtime, guard=guard, parameters=parameters, postgres=postgres
         )
         if stand_in:
-            stacks.with_image(made, stacks.stand_in(stand_in))
+            stacks.with_image(made, stacks.build_test_image(stand_in))
         config = made.project.root / "haop.toml"
         config.write_text(config.read_text() + pooler_table(runtime))
         with support.running(Cluster.of(load(made.project.root))) as cluster:

@@ -477,4 +477,4 @@ def test_sidecar_is_added_reconfigured_and_removed(shop: Shop) -> None:
     shop.edit("haop.toml", r"^enabled = true(?= +# default)", "enabled = false")
     assert [finding.node for finding in named(shop.up(consent_not_expected), "not-in-haop-toml")] == ["redis"]
     shop.up(consent_given, prune=True)
-    assert stacks.ask("inspect", stacks.container(shop.cluster, "redis")).returncode != 0
+    assert stacks.try_docker("inspect", stacks.container(shop.cluster, "redis")).returncode != 0

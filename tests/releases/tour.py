@@ -9,9 +9,9 @@ from haop.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import ask, docker
+from tests.compose.stacks import docker, try_docker
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import from_containers
+from tests.monitoring.support import docker_bridge_address
 from tests.releases.versions import FIRST, Version, append, project_of, start, usual_code
 
 # Programs select by these values, so they are names, too.
@@ -132,13 +132,15 @@ class Tour:
                 "postgres:15",
             )
             ready = ("exec", name, "pg_isready", "--host=127.0.0.1")
-            wait_until(lambda: not ask(*ready).returncode, deadline=120, pause=0.3, waiting_for=f"{name} to start")
+            wait_until(
+                lambda: not try_docker(*ready).returncode, deadline=120, pause=0.3, waiting_for=f"{name} to start"
+            )
             self.visit("adopt --dry-run", name, str(self.project.with_name(f"{name}-ha")))
         finally:
             docker("rm", "--force", "--volumes", name)
 
     def alert(self) -> None:
-        with Receiver(from_containers()).running() as receiver:
+        with Receiver(docker_bridge_address()).running() as receiver:
             append(self.project / "haop.toml", f"[monitoring]\nport = {support.free_ports(4)}")
             append(self.project / ".env", f"NOTIFY_URLS={receiver.url}")
             self.run("up", "--yes", code=usual_code(self.project))

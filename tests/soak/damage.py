@@ -53,7 +53,7 @@ def run_volume(cluster: Cluster, node: str) -> str:
     """Start PostgreSQL on a stopped node's volume in a new container, without haop's script; return its name."""
     stray = f"{stacks.container(cluster, node)}-stray"
     runtime = support.containers(cluster)
-    stacks.ask("rm", "--force", stray)  # left by an earlier event
+    stacks.try_docker("rm", "--force", stray)  # left by an earlier event
     stacks.docker(
         "run",
         "--detach",
@@ -86,7 +86,7 @@ def _stop_senders(cluster: Cluster, node: str) -> None:
                     stopped.add(pid)
             else:
                 kill = ("sh", "-c", f"kill -STOP {pid}")
-                done = stacks.ask("exec", "--user", "postgres", stacks.container(cluster, node), *kill)
+                done = stacks.try_docker("exec", "--user", "postgres", stacks.container(cluster, node), *kill)
                 stopped |= {pid} if done.returncode == 0 else set()
 
 

@@ -87,7 +87,7 @@ class Stage:
         """Undo all freezes, partitions and full disks, and wait for all commands to exit."""
         self._thaw("", 0)
         for stray in self._strays:
-            stacks.ask("rm", "--force", stray)
+            stacks.try_docker("rm", "--force", stray)
         for report in self._reports:
             report.close()
         for node in sorted(self._full):
@@ -185,7 +185,7 @@ class Stage:
         if isinstance(self.cluster.runtime, LocalRuntime):
             support.by_hand(self.cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
         else:
-            stacks.ask("stop", stacks.container(self.cluster, node))
+            stacks.try_docker("stop", stacks.container(self.cluster, node))
 
     def _freeze(self, node: str, _: float) -> None:
         self.cluster.runtime.pause(node)
