@@ -17,7 +17,7 @@ from haop.model.server import Sender
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.operations.status import Assessment
-from tests.drills.test_past import LOSSY, SEEN, report
+from tests.drills.test_history import LOSSY, SEEN, report
 from tests.observed import haop_toml, primary, slot, standby, unreachable
 
 pytestmark = pytest.mark.quick

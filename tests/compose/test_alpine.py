@@ -7,7 +7,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
 from tests.compose import stacks
-from tests.compose.test_life import SCRIPTS, await_health, with_scripts
+from tests.compose.test_lifecycle import SCRIPTS, await_health, with_scripts
 from tests.pooler.support import answers, pooler_dsn, pooler_table
 
 

@@ -10,7 +10,7 @@ from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 from tests.backup.support import await_archived, cleaned_up, take_backup, with_repository
 from tests.compose import stacks
-from tests.compose.test_life import with_scripts
+from tests.compose.test_lifecycle import with_scripts
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",  # from the sample file

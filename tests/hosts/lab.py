@@ -124,7 +124,14 @@ class Host:
     @contextmanager
     def latency_to(self, other: "Host", delay: float) -> Iterator[None]:
         """Delay packets to the other host by `delay` seconds during the block."""
-        argv = ("nsenter", f"--net=/proc/{self._first}/ns/net", sys.executable, "-m", "tests.hosts.far", other.address)
+        argv = (
+            "nsenter",
+            f"--net=/proc/{self._first}/ns/net",
+            sys.executable,
+            "-m",
+            "tests.hosts.latency",
+            other.address,
+        )
         with subprocess.Popen((*argv, str(delay))) as process:
             try:
                 wait_until(lambda: self._has_delayed_route(other), deadline=10, waiting_for="the delayed route")

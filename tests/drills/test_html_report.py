@@ -24,7 +24,7 @@ from haop.drills.series import Series, Suite
 from haop.drills.verdict import Result, Verdict
 from haop.drills.workload import Occasion
 from tests.browser import SIZES, chromium
-from tests.drills.test_past import LOSSY, report
+from tests.drills.test_history import LOSSY, report
 from tests.unit.test_measure import history, usual
 
 HOSTILE = "<script>alert(1)</script>\"'>&{{ 7*7 }}|`\x1b[2J\u202e" + "x" * 2**20
