@@ -242,7 +242,7 @@ def end(cluster: Cluster) -> None:
     """Kill every process of the cluster, its guard first; remove its containers and volumes."""
     process.stop(cluster.project)
     crash(cluster)
-    if cluster.project.spec.in_containers:
+    if cluster.project.spec.deployment.in_containers:
         cluster.runtime.down(volumes=True, say=lambda _: None)
         return
     for node in cluster.project.spec.nodes:

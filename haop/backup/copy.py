@@ -89,7 +89,7 @@ def _files(source: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]
     """Those of `haop init`, with what the data need of the source: version, image, database, roles, settings."""
     old = source.project.spec
     wishes = replace(wishes, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
-    spec = init.specification(folder, wishes, "compose" if old.in_containers else "local")
+    spec = init.specification(folder, wishes, "compose" if old.deployment.in_containers else "local")
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}

@@ -81,12 +81,11 @@ FEATURE = BackupFeature()
 def _shares_disk(cluster: Cluster, repository: str) -> bool:
     """Whether a node's data are on the same device."""
     spec, runtime = cluster.project.spec, cluster.runtime
-    if not spec.places:
+    if not spec.hosts:
         # Docker's default place; if its data are elsewhere, this says nothing.
-        return shares_disk(repository, Path("/var/lib/docker") if spec.in_containers else cluster.project.state)
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
-
-    assert isinstance(runtime, HostsRuntime)
+        return shares_disk(
+            repository, Path("/var/lib/docker") if spec.deployment.in_containers else cluster.project.state
+        )
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]
     with suppress(HaopError):  # it may not run
         wanted = {Archive.name: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}

@@ -9,7 +9,6 @@ from haop.cluster import Cluster
 from haop.errors import HostSilent, Refused
 from haop.model.config.sections import layout
 from haop.model.service import State
-from haop.runtimes.base import KeepsData
 
 _MARK = "system_identifier"  # see backup.sh
 _FETCHING = "fetching"  # see offsite.sh
@@ -25,7 +24,7 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
         Refused: with what to do.
     """
     archive = cluster.project.spec.sidecars.get(Archive.name)
-    if not isinstance(archive, Archive) or cluster.project.spec.places:  # Docker on that host looks
+    if not isinstance(archive, Archive) or cluster.project.spec.hosts:  # Docker on that host looks
         return
     folder, root = Path(archive.repository), cluster.project.root
     if not folder.is_dir():
@@ -56,11 +55,8 @@ def check_on_host(cluster: Cluster) -> None:
         Refused: with what to do.
     """
     archive, spec = cluster.project.spec.sidecars.get(Archive.name), cluster.project.spec
-    if not isinstance(archive, Archive) or not spec.places:
+    if not isinstance(archive, Archive) or not spec.hosts:
         return
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - takes 150 ms, only needed there
-
-    assert isinstance(cluster.runtime, HostsRuntime)
     places = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
     with suppress(HostSilent):
         if any(cluster.runtime.containers(name).files.read(name, path) for name, path in places.items()):
@@ -92,7 +88,7 @@ def _has(folder: Path, name: str, *, hidden: bool) -> bool:
 
 def _is_empty(cluster: Cluster) -> bool:
     runtime = cluster.runtime
-    assert isinstance(runtime, KeepsData)
+    assert runtime.data
     return all(
         runtime.state(node.name).state is State.ABSENT and not runtime.data.replacing(node.name)
         for node in cluster.project.spec.nodes

@@ -241,7 +241,7 @@ def note_of_new_cluster(recovery: Recovery) -> str:
 
 def _require_empty(cluster: Cluster) -> None:
     require_hosts(cluster)
-    cluster.check_image()
+    cluster.runtime.check_image()
     nodes = cluster.project.spec.nodes
     if left := [node.name for node in nodes if cluster.runtime.state(node.name).state is not State.ABSENT]:
         hint = "to restore a cluster that has data: haop restore"

@@ -20,7 +20,6 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import guard_hold
 from haop.project.audit import audited
-from haop.runtimes.base import KeepsData
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -52,7 +51,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     """
     BackupService.of(cluster, running=False)
     require_hosts(cluster)
-    cluster.check_image()
+    cluster.runtime.check_image()
     if not (primary := cluster.engine.observe().primary):
         hint = (
             "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup, which "
@@ -78,7 +77,7 @@ def home(cluster: Cluster, primary: str) -> str:
         Refused: there is none.
     """
     spec = cluster.project.spec
-    if not spec.places:
+    if not spec.hosts:
         return primary
     host = spec.host_of(Archive.name)
     if not (here := [node.name for node in spec.nodes if node.host == host]):
@@ -135,7 +134,7 @@ class Restoring:
         if self._begun is None:
             return "nothing was changed"
         runtime = self._cluster.runtime
-        replacing = not isinstance(runtime, KeepsData) or runtime.data.replacing(self._plan.node)
+        replacing = not runtime.data or runtime.data.replacing(self._plan.node)
         if not (self._placed or replacing):
             return "the cluster still has its data; to start the nodes again: haop up"
         return "the restored data are in place; to start the cluster with them: haop up"
@@ -146,8 +145,8 @@ class Restoring:
         if not (found := self._old or self._told()):
             return None
         (node, folder), spec = found, self._cluster.project.spec
-        inside = f"docker exec {spec.name}-{node}-1 " if spec.in_containers else ""
-        where = f"on host {spec.host_of(node)}: " if spec.places else ""
+        inside = f"docker exec {spec.name}-{node}-1 " if spec.deployment.in_containers else ""
+        where = f"on host {spec.host_of(node)}: " if spec.hosts else ""
         return f"the old data are kept; to delete them: {where}{inside}rm -rf {shlex.quote(folder)}"
 
     def _told(self) -> tuple[str, str] | None:
@@ -171,7 +170,7 @@ def plan_seed(cluster: Cluster) -> str:
     Raises:
         Refused: no backup can be restored.
     """
-    if cluster.project.spec.places:
+    if cluster.project.spec.hosts:
         raise Refused("Patroni copies a running node, not a backup", hint="leave out --from-backup")
     newest = route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
     return f"the copy is that of backup {newest.id}, and the primary sends only what is newer"

@@ -15,7 +15,6 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import Service, State
 from haop.operations import render
-from haop.runtimes.base import Repeatable
 from haop.system.progress import UNSEEN
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # what follows the last of these
@@ -60,13 +59,13 @@ class BackupService:
         with explained():
             if self.apart:
                 return b"".join(self.run_apart(arguments, lambda _: None)).decode(errors="replace")
-            return scripts(self.cluster).run_script(self.service, *self.within, *arguments)
+            return self.cluster.runtime.run_script(self.service, *self.within, *arguments)
 
     def run_apart(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """See `Repeatable`."""
-        return scripts(self.cluster).run_apart(self.service, (*self.within, *arguments), listen, node=node)
+        return self.cluster.runtime.run_apart(self.service, (*self.within, *arguments), listen, node=node)
 
     def read(self, *, alone: bool = False) -> Repository:
         """What is there. Unless `alone`, the script first waits a moment for the primary's newest WAL.
@@ -77,7 +76,7 @@ class BackupService:
         arguments = ("state", *(["alone"] if alone else []))
         found = repository.parse(self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
-            if self.cluster.project.spec.places:
+            if self.cluster.project.spec.hosts:
                 raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
@@ -93,13 +92,6 @@ class BackupService:
             if found.end == before.end:
                 break
         return found
-
-
-def scripts(cluster: Cluster) -> Repeatable:
-    """The runtime, which can run the script of a service."""
-    runtime = cluster.runtime
-    assert isinstance(runtime, Repeatable), "haop.toml allows [backup] only there"
-    return runtime
 
 
 @contextmanager
@@ -170,4 +162,4 @@ class OffsiteStore:
 
     def _run(self, *arguments: str) -> str:
         with explained():
-            return scripts(self.cluster).run_script(self.service, *arguments)
+            return self.cluster.runtime.run_script(self.service, *arguments)

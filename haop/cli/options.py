@@ -72,7 +72,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
             ctx.with_resource(guard_hold.hold(project, changing))
     cluster = Cluster.of(project)
     if changing:
-        ctx.with_resource(cluster.engine.alone(changing))
+        ctx.with_resource(cluster.engine.cluster_lock(changing))
     return cluster
 
 

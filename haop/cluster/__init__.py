@@ -9,6 +9,7 @@ from typing import TypeAlias
 from haop.engines.base import Engine
 from haop.engines.streaming.engine import StreamingEngine
 from haop.errors import BadConfiguration, Refused
+from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
 from haop.model.config.parameters import max_connections
 from haop.model.config.sidecar import Surroundings
 from haop.model.config.spec import node_image
@@ -17,7 +18,7 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, Secrets
-from haop.runtimes.base import RunsImages, Runtime, Unattended
+from haop.runtimes.base import Runtime
 
 Maker: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
 
@@ -65,6 +66,10 @@ class Cluster:
             project, secrets, accounts, runtime, ENGINES[project.spec.engine](project, secrets, runtime, accounts)
         )
 
+    @property
+    def deployment(self) -> Deployment:
+        return self.project.spec.deployment
+
     def services(self) -> Mapping[str, Service]:
         """The nodes, then the sidecars."""
         nodes = self.engine.services()
@@ -72,7 +77,7 @@ class Cluster:
         if not spec.sidecars:
             return nodes
         authority = self.project.tls / "ca.crt"
-        own_network = isinstance(self.runtime, Unattended) and not spec.places
+        own_network = spec.deployment.has_service_network
         surroundings = Surroundings(
             cluster=spec.name,
             nodes=tuple(node.name for node in spec.nodes),
@@ -101,9 +106,9 @@ class Cluster:
 
     def stack(self) -> dict[str, str]:
         """The rendered files of `stack/`, for the current `haop.toml`."""
-        own = self.runtime.render(self.services) if isinstance(self.runtime, Unattended) else {}
+        own = self.runtime.render(self.services)
         common = dict(self._common())
-        if self.engine.promotes_itself:
+        if not self.deployment.has_guard:
             del common["node.sh"]  # the engine starts its servers
         return {**common, **own}
 
@@ -118,7 +123,7 @@ class Cluster:
 
     def may_be_primary(self, name: str) -> bool:
         """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
-        if self.engine.promotes_itself:  # only a majority knows who would be next
+        if not self.deployment.has_guard:  # only a majority knows who would be next
             return (primary := self.engine.observe().primary) is not None and primary.name == name
         return self.engine.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
 
@@ -126,11 +131,6 @@ class Cluster:
     def guarded(self) -> bool:
         """Whether a guard is to watch it: haop.toml enables the guard, and the engine does not promote by itself."""
         return self.project.spec.guard.enabled and self.engine.keeper is not None
-
-    def check_image(self) -> None:
-        """Refuse an image of another major version than `haop.toml` names, before a node is stopped or cloned."""
-        if isinstance(self.runtime, RunsImages):
-            self.runtime.check_image()
 
     def require_node(self, name: str) -> str:
         """Return the name, if there is a node with that name.
@@ -146,11 +146,11 @@ class Cluster:
 
 def _runtime(project: Project, secrets: Secrets) -> Runtime:
     """The runtime that `haop.toml` names. Imports only its libraries, to start faster."""
-    if project.spec.runtime == "compose":
+    if project.spec.deployment is COMPOSE:
         from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
 
         return ComposeRuntime(project, secrets.cluster_id)
-    if project.spec.runtime == "hosts":
+    if project.spec.deployment is HOSTS:
         from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
 
         return HostsRuntime(project, secrets.cluster_id)

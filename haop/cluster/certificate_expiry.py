@@ -26,7 +26,7 @@ def examine(cluster: Cluster) -> Mapping[str, datetime | Gap]:
             return {}
     except HaopError as problem:  # no PostgreSQL of that version
         return {"": Gap(problem.message)}
-    spec, places = cluster.project.spec, cluster.project.spec.places
+    spec, places = cluster.project.spec, cluster.project.spec.hosts
     servers = {node.name: (cluster.runtime.endpoint(node.name), True) for node in spec.nodes}
     if places:
         for host in places.voters:

@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
 from itertools import compress
-from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
@@ -18,9 +17,6 @@ from haop.postgres.errors import DISK_FULL
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.clock import SYSTEM_CLOCK
 
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
-
 _MESSAGE = "No space left on device"
 
 
@@ -31,19 +27,9 @@ def place(cluster: Cluster, node: str) -> PlaceSeen | Gap:
     from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
     try:
-        return examination.place(containers_beside(cluster, node), node)
+        return examination.place(cluster.runtime.containers(node), node)
     except HaopError as problem:
         return Gap(f"{node}: {problem.message}")
-
-
-def containers_beside(cluster: Cluster, service: str) -> "Containers":
-    """The containers on the host of that service."""
-    from haop.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - see above
-
-    if isinstance(cluster.runtime, HostsRuntime):
-        return cluster.runtime.containers(service)
-    return Containers(cluster.project.spec.name, cluster.secrets.cluster_id)
 
 
 def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:

@@ -25,7 +25,7 @@ def find(cluster: Cluster) -> Sequence[str]:
     """
     orphans = cluster.runtime.orphans()
     nodes = [name for name in orphans if name not in features.sidecar_names()]
-    if cluster.engine.promotes_itself:  # one that is stopped has no leader's key for long
+    if not cluster.deployment.has_guard:  # one that is stopped has no leader's key for long
         nodes = [name for name in nodes if cluster.runtime.state(name).state is not State.STOPPED]
     if primary := next((name for name in nodes if _is_primary(cluster, name)), None):
         raise Refused(f"{primary} is the primary, but is not in haop.toml", hint=_hint(primary))

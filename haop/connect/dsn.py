@@ -24,7 +24,7 @@ def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) 
         Refused: this runtime has no network of its own.
     """
     spec, runtime = cluster.project.spec, cluster.runtime
-    if network and spec.runtime != "compose":
+    if network and not spec.deployment.has_service_network:
         raise Refused(f"the {spec.runtime} runtime has no network of its own", hint="use --from host")
     authority = cluster.project.tls / "ca.crt"
     ca = _MOUNTED if network else str(authority)
@@ -86,15 +86,15 @@ def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
     if not authority.exists():
         raise Refused("this cluster has no certificate", hint="haop up; if its servers have no TLS, omit --script")
     hosts = to.hosts
-    if to.route == "endpoint" and spec.places and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
-        hosts = (Endpoint(spec.places.hosts[0].address, hosts[0].port),)
+    if to.route == "endpoint" and spec.hosts and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
+        hosts = (Endpoint(spec.hosts.machines[0].address, hosts[0].port),)
     return replace(to, hosts=hosts, ca=path), authority.read_text(encoding="utf-8")
 
 
 def offered(cluster: Cluster) -> Iterator[Target]:
     """What `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
     spec = cluster.project.spec
-    if spec.endpoint and (addresses.is_published(spec) or spec.runtime == "compose"):
+    if spec.endpoint and (addresses.is_published(spec) or spec.deployment.has_service_network):
         yield through_endpoint(cluster, read=False, network=not addresses.is_published(spec), show_password=False)
     try:
         yield through_pooler(cluster, read=False, network=False, show_password=False)

@@ -1,7 +1,6 @@
 """`haop psql`: psql on a node, as the owner of the application's database or as the superuser."""
 
 import os
-import shutil
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -14,7 +13,6 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model import authentication, session
 from haop.model.status import no_primary_error
-from haop.runtimes.base import Enterable, Equipped
 from haop.system.programs import hand_over
 
 _CONNECT_SECONDS = "5"
@@ -79,13 +77,12 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
         CommandFailed: it could not be started.
     """
     runtime = cluster.runtime
-    if program := runtime.psql() if isinstance(runtime, Equipped) else shutil.which("psql"):
+    if program := runtime.psql():
         with _passfile(cluster, superuser=superuser) as path:
             environment = {**os.environ, **_connection(cluster, node, superuser=superuser), "PGPASSFILE": path}
             return hand_over((str(program), *arguments), environment=environment)
-    if isinstance(runtime, Enterable):
-        terminal = sys.stdin.isatty() and sys.stdout.isatty()
-        argv = runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal)
+    terminal = sys.stdin.isatty() and sys.stdout.isatty()
+    if argv := runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal):
         return hand_over(argv, environment=os.environ)
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 

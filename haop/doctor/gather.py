@@ -24,7 +24,6 @@ from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.project import ENV, Project
 from haop.runtimes.local import preflight
-from haop.runtimes.local.runtime import LocalRuntime
 
 T = TypeVar("T")
 
@@ -126,9 +125,9 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
 def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
     """Examine the machine that the servers run on: Docker's, with containers."""
     memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
-    if project.spec.places:
+    if project.spec.hosts:
         problems = tuple(_problems(_check_compose))  # the engines are on the hosts
-    elif project.spec.runtime == "compose":
+    elif project.spec.deployment.in_containers:
         problems = tuple(_problems(_check_docker, _check_compose))
         if not problems and not isinstance(cluster, Gap):
             memory, engine = _docker_machine(project, cluster) or (memory, None)
@@ -181,15 +180,15 @@ def _examine_containers(
     """Each node's disk, and each service's container."""
     nodes = [node.name for node in project.spec.nodes]
     own = (name for name in project.spec.sidecars if name not in project.spec.guests)
-    services = [*nodes, *own] if project.spec.in_containers else []
+    services = [*nodes, *own] if project.spec.deployment.in_containers else []
     reason = next((gap for gap in (cluster, assessment) if isinstance(gap, Gap)), None)
     if isinstance(cluster, Gap):
         return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
-    if isinstance(cluster.runtime, LocalRuntime):
+    if not project.spec.deployment.in_containers:
         return {name: disks.place(cluster, name) for name in nodes}, {}
     if reason:
         return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
-    hashes = {} if project.spec.places else _hashes(cluster)
+    hashes = {} if project.spec.hosts else _hashes(cluster)
     with ThreadPoolExecutor(max_workers=len(services), thread_name_prefix="doctor") as pool:
         results = dict(zip(services, pool.map(lambda s: _container(cluster, s, hashes), services), strict=True))
         places = dict(zip(nodes, pool.map(lambda n: _place(cluster, n, results[n]), nodes), strict=True))
@@ -198,7 +197,7 @@ def _examine_containers(
 
 def is_examinable(cluster: Cluster, node: str) -> bool:
     """Whether a stopped node's data can be examined without creating a container."""
-    return cluster.project.spec.runtime != "compose" or disks.containers_beside(cluster, node).inspect(node) is not None
+    return cluster.project.spec.runtime != "compose" or cluster.runtime.containers(node).inspect(node) is not None
 
 
 def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerSeen | Gap:
@@ -206,7 +205,7 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
 
     try:
         container = examination.container(
-            disks.containers_beside(cluster, service),
+            cluster.runtime.containers(service),
             service,
             passwords=passwords(cluster.secrets),
             wanted_hash=hashes.get(service),

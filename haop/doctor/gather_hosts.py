@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from haop.cluster import Cluster, disks
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.etcd import client, https
 from haop.model.admission import HOST, Admitted
@@ -45,19 +45,17 @@ def nftables_rules(spec: ClusterSpec, admitted: Admitted, ssh: Mapping[str, int]
         admitted: its operators, and the addresses from which its hosts connect.
         ssh: the port of each host's ssh server.
     """
-    assert spec.places
-    known = [host.address for host in spec.places.hosts if is_address(host.address)]
+    known = [host.address for host in spec.hosts.machines if is_address(host.address)]
     members = [*known, *(network for entry in admitted.values() for network in entry.networks)]
     scripts = defaultdict(list)
-    for host in spec.places.hosts:
+    for host in spec.hosts.machines:
         if not (is_address(host.address) and ipaddress.ip_address(host.address).is_loopback):
             scripts[_script(spec, host, members, ssh[host.name])].append(host.name)
     return tuple(Rules(tuple(hosts), script) for script, hosts in scripts.items())
 
 
 def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: int) -> str:
-    places = spec.places
-    assert places
+    places = spec.hosts
     own = {port for ports in ports_on(host, places, spec.nodes).values() for port in ports}
     servers = {node.port for node in spec.nodes if node.host == host.name}
     endpoint = places.endpoint if places.endpoint and places.endpoint.listen == EVERY_ADDRESS else None
@@ -110,7 +108,7 @@ def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
     """Each member of etcd, by its host; none without etcd."""
     if isinstance(cluster, Gap):
         return {"": cluster}
-    if not (places := cluster.project.spec.places):
+    if not (places := cluster.project.spec.hosts):
         return {}
 
     def ask(name: str) -> VoterSeen | Gap:
@@ -127,7 +125,7 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
     """Patroni's settings in etcd, as the first Patroni that answers reads them; empty without Patroni."""
     if isinstance(cluster, Gap):
         return cluster
-    if not (places := cluster.project.spec.places):
+    if not (places := cluster.project.spec.hosts):
         return {}
     reasons = []
     for node in cluster.project.spec.nodes:
@@ -148,13 +146,12 @@ def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
     if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
         return ()
     spec = cluster.project.spec
-    assert spec.places
     try:
-        ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.places.hosts}
+        ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.hosts.machines}
         admitted = cluster.runtime.admitted()
     except HaopError:
         return ()
-    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.places.hosts)
+    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.hosts.machines)
     return nftables_rules(spec, admitted, ssh) if known else ()
 
 
@@ -162,7 +159,7 @@ def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
     """What each node sees from its container: the running services of the other hosts, and its own image."""
     if isinstance(cluster, Gap):
         return {"": cluster}
-    if not (places := cluster.project.spec.places):
+    if not (places := cluster.project.spec.hosts):
         return {}
     from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
@@ -172,13 +169,13 @@ def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
         try:
             others = {
                 f"{name}:{port}": (host.address, port)
-                for host in places.hosts
+                for host in places.machines
                 if host.name != spec.host_of(node)
                 for name, ports in ports_on(host, places, spec.nodes).items()
                 if runtime.state(name).state is State.RUNNING
                 for port in ports
             }
-            return examination.outlook(disks.containers_beside(cluster, node), node, others)
+            return examination.outlook(cluster.runtime.containers(node), node, others)
         except HaopError as problem:
             return Gap(f"{node}: {problem.message}")
 

@@ -69,7 +69,7 @@ def _logs(project: Project) -> Iterator[tuple[str, int]]:
 
 def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[T, ...]:
     """Examine the nodes' folders with the rights of the servers' user, so that no link leads to root's files."""
-    if project.spec.runtime != "local":
+    if project.spec.deployment.in_containers:
         return ()
     try:
         with preflight.of(project).files():

@@ -202,7 +202,7 @@ def possible(cluster: Cluster) -> tuple[Provocation, ...]:
     spec = cluster.project.spec
     never = {
         "sync-degraded": spec.durability is not Durability.SYNC,
-        "no-primary": cluster.engine.promotes_itself,
+        "no-primary": not cluster.deployment.has_guard,
         "pooler-refused": Pooler.name not in spec.sidecars,
     }
     return tuple(each for each in PROVOCATIONS if not never.get(each.name))
@@ -367,13 +367,13 @@ def _blindness(cluster: Cluster) -> str | None:
         return error.message
     if sees:
         return None
-    hint = "the host's watcher: haop up" if cluster.engine.promotes_itself else "the guard: haop guard status"
+    hint = "the guard: haop guard status" if cluster.deployment.has_guard else "the host's watcher: haop up"
     return f"Prometheus gets no metrics from {hint}"
 
 
 def _deadline(cluster: Cluster, provocation: Provocation) -> float:
     """Seconds until the message; over several hosts the watchers measure every 30 s."""
-    return provocation.patience + _SLACK_SECONDS + (30 if cluster.engine.promotes_itself else 0)
+    return provocation.patience + _SLACK_SECONDS + (0 if cluster.deployment.has_guard else 30)
 
 
 def _fires(cluster: Cluster, alert: str) -> bool:

@@ -125,9 +125,9 @@ def expected(cluster: Cluster, drill: Drill, *, guarded: bool) -> Expected:
     """For one drill on this cluster, as it is configured now."""
     band = None
     if drill.fails_over and drill.predictable:
-        if cluster.project.spec.places:
-            is_told = cluster.project.spec.places.watch and not drill.hangs
-            band = _TOLD if is_told else _elected(PACES[cluster.project.spec.places.pace])
+        if cluster.project.spec.hosts:
+            is_told = cluster.project.spec.hosts.watch and not drill.hangs
+            band = _TOLD if is_told else _elected(PACES[cluster.project.spec.hosts.pace])
         else:
             noticed = _noticed(cluster.project, drill) if guarded else (0.0, 0.0, 0.0)
             best, usual, worst = map(sum, zip(noticed, _REPLACED[cluster.project.spec.runtime], strict=True))
@@ -141,7 +141,7 @@ def _noticed(project: Project, drill: Drill) -> tuple[float, float, float]:
     """By the guard. Only Linux shows it that a container is frozen; else that is silence."""
     if not drill.hangs:
         return _NOTICED
-    if drill.freezes and (sys.platform == "linux" or not project.spec.in_containers):
+    if drill.freezes and (sys.platform == "linux" or not project.spec.deployment.in_containers):
         best, usual, worst = (project.spec.guard.stopped_after_seconds + seconds for seconds in _NOTICED)
         return best, usual, worst
     return _MISSED

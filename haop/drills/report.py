@@ -304,7 +304,7 @@ def _promoter(run: Run) -> Promoter:
         return Promoter.COMMAND
     if not run.stage.new_primary:
         return Promoter.NONE
-    if run.cluster.engine.promotes_itself:
+    if not run.cluster.deployment.has_guard:
         return Promoter.ENGINE
     return Promoter.GUARD if run.stage.guarded else Promoter.DRILL
 

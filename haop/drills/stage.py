@@ -19,6 +19,7 @@ from haop.model.service import Endpoint
 from haop.postgres import observe
 from haop.postgres.connection import Login, connected
 from haop.project import guard_hold
+from haop.runtimes.base import Machines
 from haop.system import waiting
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import UNSEEN
@@ -84,7 +85,15 @@ class Stage:
     @property
     def promoter(self) -> str | None:
         """Who replaces a failed primary; None: nobody does, except haop."""
-        return "Patroni" if self.cluster.engine.promotes_itself else "the guard" if self.guarded else None
+        deployment = self.cluster.deployment
+        return deployment.failover_by if self.guarded or not deployment.has_guard else None
+
+    @property
+    def machines(self) -> Machines:
+        """For a drill whose `obstacle` requires several machines."""
+        machines = self.cluster.runtime.machines
+        assert machines
+        return machines
 
     def note(self, event: str, node: str, *, at: float | None = None, source: Source = Source.DRILL) -> None:
         """Record an event in the cluster, by default with the current time."""

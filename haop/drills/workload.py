@@ -26,7 +26,6 @@ from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, open_connection
 from haop.postgres.errors import reason
 from haop.project import actor
-from haop.runtimes.base import Addressable
 from haop.system import waiting
 
 _CONNECT_SECONDS = 1.0
@@ -69,7 +68,7 @@ def choose(cluster: Cluster, wanted: str | None) -> Route:
         return Route(writes, _address(cluster, ReplicaEndpoint.name))
     if wanted != "endpoint":
         return DIRECT
-    if spec.places:
+    if spec.hosts:
         raise Refused("over several hosts, drills connect directly to the nodes", hint="omit --route")
     if not spec.endpoint:
         raise Refused(
@@ -84,7 +83,7 @@ def _address(cluster: Cluster, name: str) -> Endpoint | None:
     if not spec.endpoint or name not in spec.sidecars:
         return None
     places = [Endpoint(spec.endpoint.reached_at, port)] if (port := spec.sidecars[name].port) else []
-    if isinstance(runtime, Addressable) and (container := runtime.address(name)):
+    if container := runtime.address(name):
         places.append(Endpoint(container, INNER_PORT))
     return next(filter(_answers, places), None)
 

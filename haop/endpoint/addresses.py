@@ -24,12 +24,12 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         raise Refused(
             "this cluster has no endpoint", hint=f"add to haop.toml: [endpoint] and port = {PORT}; then: haop up"
         )
-    if network and spec.runtime == "compose":
+    if network and spec.deployment.has_service_network:
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
         return Endpoint(endpoint.reached_at, port)
     hint = f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up"
     if endpoint.service and not read:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
-    other = "; for containers: --from network" if spec.runtime == "compose" else ""
+    other = "; for containers: --from network" if spec.deployment.has_service_network else ""
     raise Refused(f"the endpoint has no port{' for reads' if read else ''} on this machine", hint=hint + other)

@@ -14,7 +14,6 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.runtimes.base import Repeatable
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -35,7 +34,7 @@ class EndpointFeature(Feature):
             Refused: HAProxy is not installed, or a port is in use.
         """
         spec = cluster.project.spec
-        if not spec.endpoint or spec.in_containers:
+        if not spec.endpoint or spec.deployment.in_containers:
             return
         if not (shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")):
             hint = "install it (Debian: apt-get install haproxy), or remove [endpoint] from haop.toml"
@@ -94,7 +93,7 @@ def _is_running(cluster: Cluster, name: str) -> bool:
 
 def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
     try:
-        if _is_running(cluster, name) and isinstance(cluster.runtime, Repeatable):
+        if _is_running(cluster, name):
             cluster.runtime.run_script(cluster.services()[name], *arguments)
     except HaopError as error:
         _LOG.debug("%s %s: %s", name, arguments[0], error.message)
@@ -125,6 +124,6 @@ class Supervision:
         found = self._cluster.runtime.state(name)
         if found.state in {State.RUNNING, State.PAUSED}:
             return None
-        if not self._cluster.project.spec.in_containers:
+        if not self._cluster.deployment.in_containers:
             return "its process ended"
         return found.remark if found.remark != _STOPPED_BY_HAND else None

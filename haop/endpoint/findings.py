@@ -11,7 +11,6 @@ from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.runtimes.base import Repeatable
 from haop.system.clock import SYSTEM_CLOCK
 
 RESTART = "guard restart"  # in the audit trail
@@ -57,7 +56,6 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def problem(cluster: Cluster) -> str | None:
     """Why the running endpoint does not lead to a primary; None if it does. Asked from within: it may have no port."""
-    assert isinstance(cluster.runtime, Repeatable)
     try:
         in_recovery = cluster.runtime.run_script(cluster.services()[PrimaryEndpoint.name], "check")
     except HaopError as error:
@@ -67,7 +65,6 @@ def problem(cluster: Cluster) -> str | None:
 
 def _is_outdated(cluster: Cluster) -> bool:
     """Of a container that haop does not create."""
-    assert isinstance(cluster.runtime, Repeatable)
     service = cluster.services()[PrimaryEndpoint.name]
     wanted = f"{service.environment['HAOP_SCRIPT']} {service.environment['HAOP_ALLOW']}"
     with suppress(HaopError):

@@ -102,8 +102,6 @@ class Move(Protocol[Plan_co, Result_co]):
 class Engine(Protocol):
     """Runs the nodes as one cluster with one primary, and changes their roles."""
 
-    promotes_itself: bool  # whether it replaces a failed primary without haop
-
     def services(self) -> Mapping[str, Service]:
         """One service for each node."""
 
@@ -123,7 +121,7 @@ class Engine(Protocol):
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
         """What is wrong with the engine itself, beside what the servers say."""
 
-    def alone(self, command: str) -> AbstractContextManager[None]:
+    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
         """No other machine's haop changes the cluster while the context is open.
 
         Raises:
@@ -137,16 +135,26 @@ class Engine(Protocol):
             Refused: it has none; the guard has.
         """
 
-    def converge(self, services: Mapping[str, Service], progress: Progress) -> str:
+    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         """Bring the cluster up from any state, and verify replication. Returns what was done.
 
         Args:
             services: of the nodes, and of the sidecars, which start once there is a primary.
             progress: reports each step.
+            accept_loss: over hosts, whether to start although a node that cannot be read may have later data.
 
         Raises:
             NoPrimary: no node may be the primary, or two are.
         """
+
+    def rearrangement(self) -> Move[Sequence[str], None] | None:
+        """The steps that changed hosts need before they get new files, a line for each that clients notice.
+
+        None if the engine runs on one machine.
+        """
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        """Record where the cluster is deployed; with `forget_silent`, without removed hosts that do not answer."""
 
     def stop(self, node: str) -> None:
         """Stop a node cleanly. To stop all nodes, stop the primary first."""
@@ -200,20 +208,6 @@ class Engine(Protocol):
         Raises:
             DeadlineExceeded: a standby has not.
         """
-
-
-@runtime_checkable
-class Distributed(Protocol):
-    """An engine whose nodes are on hosts that come, go and may not answer."""
-
-    def rearrangement(self) -> Move[Sequence[str], None]:
-        """What must happen before the hosts get new files. Its plan has a line for each step that clients notice."""
-
-    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
-        """As `Engine.converge`; with `accept_loss`, also if a node that cannot start may have later data."""
-
-    def record_hosts(self, *, forget_silent: bool) -> None:
-        """Note where the cluster is deployed; with `forget_silent`, without removed hosts that do not answer."""
 
 
 @runtime_checkable

@@ -180,7 +180,7 @@ class Condition(Enum):
 
 def members(spec: ClusterSpec) -> list[Endpoint]:
     """Where the members answer, in the order of haop.toml; none on one machine."""
-    places = spec.places
+    places = spec.hosts
     return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters] if places else []
 
 

@@ -20,7 +20,6 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
 from haop.project import guard_hold, intent
-from haop.runtimes.base import KeepsData
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
@@ -132,7 +131,7 @@ class Acts:
         """End what serves the data of a fenced node."""
         begun = time.monotonic()
         runtime = self._cluster.runtime
-        if isinstance(runtime, KeepsData) and (ended := runtime.data.enforce(name)):
+        if runtime.data and (ended := runtime.data.enforce(name)):
             self._record("guard kill intruder", "done", name, f"{why}; killed {ended}", begun)
 
     def bring_back(self, name: str, why: str) -> None:

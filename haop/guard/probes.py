@@ -28,7 +28,6 @@ from haop.model.status import NoAnswer
 from haop.postgres.connection import BoundedConnection, Login, opened
 from haop.postgres.errors import Unanswered, ended, failed
 from haop.postgres.queries import query
-from haop.runtimes.base import Equipped
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -130,14 +129,14 @@ class Probes:
         runtime = self._cluster.runtime
         answering = time.monotonic() - self._answered < 2 * PACE_SECONDS
         try:
-            if isinstance(runtime, Equipped):
+            if not self._cluster.deployment.in_containers:
                 runtime.psql()  # fails without PostgreSQL's programs
             running = any(runtime.state(name).state in {State.RUNNING, State.PAUSED} for name in names)
         except (HaopError, OSError) as error:
             return described(error)
         if running or not answering:
             return None
-        where = "the guard's Docker" if self._cluster.project.spec.in_containers else "the project's folder"
+        where = "the guard's Docker" if self._cluster.deployment.in_containers else "the project's folder"
         return f"the servers answer, but {where} has no running node"
 
     def _watch_stops(self) -> None:

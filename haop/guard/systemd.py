@@ -35,7 +35,7 @@ def text(project: Project) -> str:
     Raises:
         Refused: no guard is to run; or the folder's path or a variable has control characters, which could add lines.
     """
-    if project.spec.places:
+    if not project.spec.deployment.has_guard:
         raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
     if not str(project.root).isprintable():
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
@@ -45,7 +45,7 @@ def text(project: Project) -> str:
     values = {
         "mark": _mark(project),
         "cluster": project.spec.name,
-        "container": project.spec.runtime == "compose",
+        "container": project.spec.deployment.in_containers,
         "command": " ".join(_quoted(word) for word in process.argv(project)),
         "system": _system(),
         "environment": [_quoted(f"{name}={variables[name]}") for name in _PUBLIC if variables.get(name)],

@@ -32,7 +32,7 @@ def named(places: HostsSpec) -> tuple[str, ...]:
     """The addresses that `haop.toml` admits, as `pg_hba.conf` writes them."""
     if places.allow is None:
         return ("all",)
-    hosts = (host.address for host in places.hosts if is_address(host.address))
+    hosts = (host.address for host in places.machines if is_address(host.address))
     return tuple(dict.fromkeys(("samehost", *(str(ipaddress.ip_network(each)) for each in (*hosts, *places.allow)))))
 
 
@@ -45,7 +45,7 @@ def merged(lists: Iterable[Admitted], seen: Mapping[str, Collection[str]], place
         places: the hosts.
         mark: of the superuser's password.
     """
-    hosts = {f"{HOST}{host.address}" for host in places.hosts}
+    hosts = {f"{HOST}{host.address}" for host in places.machines}
     found = sorted((item for each in lists for item in each.items()), key=lambda item: item[1].version)
     newest = dict(found)
     for key, addresses in seen.items():

@@ -40,12 +40,12 @@ def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
 
 def _own_settings(spec: ClusterSpec, place: Place) -> tuple[str, ...]:
     """Where haop itself lets settings point to: over several hosts they are in a file, not in the command line."""
-    return ("/etc/haop", "/var/run/postgresql") if spec.runtime == "hosts" and place.kind == "setting" else ()
+    return ("/etc/haop", "/var/run/postgresql") if spec.hosts and place.kind == "setting" else ()
 
 
 def own_place(spec: ClusterSpec, data_directory: str) -> PurePosixPath:
     """The path that belongs to this node only: its volume, or its folder."""
-    if spec.in_containers:
+    if spec.deployment.in_containers:
         return PurePosixPath(layout(spec.postgres, adopted=bool(spec.adopted)).mount)
     return PurePosixPath(data_directory).parent
 
@@ -56,7 +56,7 @@ def require_own_data(spec: ClusterSpec, status: ClusterStatus, names: Collection
     Raises:
         Refused: a container of theirs has data beside its volume.
     """
-    for node in status.reachable if spec.in_containers else ():
+    for node in status.reachable if spec.deployment.in_containers else ():
         for finding in of_node(spec, node) if node.name in names else ():
             if finding.code == "tablespace":
                 raise Refused(finding.message, hint=finding.hint)
@@ -66,7 +66,9 @@ def _tablespace(spec: ClusterSpec, node: str, place: Place) -> Finding:
     if place.path:
         message = f"tablespace {place.name} of {node} is at {place.path}, outside its own folder: {_risk(spec)}"
         first = (
-            "" if spec.in_containers else "first stop the standbys (haop restart NODE refuses to start them again); "
+            ""
+            if spec.deployment.in_containers
+            else "first stop the standbys (haop restart NODE refuses to start them again); "
         )
         hint = first + _MOVE.format(place.name)
     else:
@@ -76,6 +78,6 @@ def _tablespace(spec: ClusterSpec, node: str, place: Place) -> Finding:
 
 
 def _risk(spec: ClusterSpec) -> str:
-    if spec.in_containers:
+    if spec.deployment.in_containers:
         return "it is lost when the container is recreated"
     return "all nodes on this machine write to the same files there"

@@ -139,7 +139,7 @@ def _differences(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 def _removal(spec: ClusterSpec) -> str:
     """How to remove the data of the wrong node; a volume cannot be moved."""
-    if spec.in_containers:
+    if spec.deployment.in_containers:
         return f"haop down; docker volume rm {spec.name}_NODE"
     return "stop it and move .haop/local/NODE/data away"
 
@@ -171,7 +171,7 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
         )
     elif confirming <= {ARCHIVE}:
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
-        effect = "only the archive confirms commits" if confirming and spec.places else "commits are blocked"
+        effect = "only the archive confirms commits" if confirming and spec.hosts else "commits are blocked"
         hint = "start a standby: haop up"
         if spec.sync_strict:
             hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"

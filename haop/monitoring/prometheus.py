@@ -9,7 +9,6 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.monitoring.config import Monitoring
-from haop.runtimes.base import Repeatable
 
 TEST, GUARD_ABSENT = "test", "guard-absent"  # the alerts that `drilled` alone provokes
 
@@ -57,7 +56,6 @@ def _get(cluster: Cluster, path: str) -> Any:
 
 
 def _run(cluster: Cluster, *arguments: str) -> str:
-    assert isinstance(cluster.runtime, Repeatable)
     try:
         return cluster.runtime.run_script(cluster.services()[Monitoring.name], *arguments)
     except HaopError as error:

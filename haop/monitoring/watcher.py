@@ -16,7 +16,6 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
     """What compose/patroni/metrics.py needs, if there is a Prometheus."""
     if not isinstance(monitoring := spec.sidecars.get(Monitoring.name), Monitoring):
         return {}
-    assert spec.places
     archive = spec.sidecars.get(Archive.name)
     metrics: dict[str, Any] = {
         "folder": f"/haop-metrics/{spec.name}/",
@@ -28,7 +27,7 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
         "scheduled": isinstance(archive, Archive) and bool(archive.times),
     }
     if spec.host_of(Monitoring.name) == host.name:
-        places = {node.name: spec.places.host(spec.host_of(node.name)).address for node in spec.nodes}
+        places = {node.name: spec.hosts.host(spec.host_of(node.name)).address for node in spec.nodes}
         measured = [*places, *({Archive.name} & spec.sidecars.keys())]
         metrics |= {
             "port": monitoring.port + GATHERED,

@@ -10,7 +10,6 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.project import guard_hold, moved
 from haop.project.audit import audited
-from haop.runtimes.base import Unattended
 from haop.system.progress import Progress
 
 
@@ -35,7 +34,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
     running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
     by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
-    if cluster.engine.promotes_itself and (primary := cluster.engine.observe().primary):
+    if not cluster.deployment.has_guard and (primary := cluster.engine.observe().primary):
         # The engine keeps only the nodes of haop.toml from taking over, so the others stop before the primary.
         by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
@@ -52,7 +51,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
                     cluster.engine.stop(name)
                 else:
                     runtime.stop(name)
-        if volumes or isinstance(runtime, Unattended):
+        if volumes or cluster.deployment.in_containers:
             with progress.step("delete the data" if volumes else "remove the containers") as tell:
                 for name in orphans if volumes else ():
                     runtime.remove(name)

@@ -10,8 +10,9 @@ from pathlib import Path
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds
+from haop.model.config.deployment import DEPLOYMENTS, HOSTS
 from haop.model.config.endpoint import PORT, ProxySpec
-from haop.model.config.hosts import HERE, HostSpec, HostsSpec, parse_hosts
+from haop.model.config.hosts import HERE, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
@@ -118,24 +119,25 @@ def specification(folder: Path, wishes: InitOptions, runtime: str) -> ClusterSpe
     Raises:
         Refused: that PostgreSQL version is not installed, or the hosts cannot vote.
     """
-    major = _installed(wishes) if runtime == "local" else newest_image(wishes.postgres)
+    deployment = DEPLOYMENTS[runtime]
+    major = newest_image(wishes.postgres) if deployment.in_containers else _installed(wishes)
     try:
-        hosts = places(wishes) if runtime == "hosts" else None
+        hosts = places(wishes) if runtime == HOSTS.runtime else NO_HOSTS
     except SpecError as error:
         raise Refused(str(error), hint="see the allowed values with --help") from error
     nodes = _nodes(wishes, hosts)
-    endpoint = new_endpoint(nodes[0].port) if runtime == "compose" else None
+    endpoint = new_endpoint(nodes[0].port) if deployment.has_service_network else None
     return ClusterSpec(
         name=wishes.name or name_from(folder),
         postgres=major,
         nodes=nodes,
-        places=hosts,
+        hosts=hosts,
         runtime=runtime,
         engine=wishes.engine,
         durability=Durability(wishes.durability),
         database=wishes.database,
         owner=wishes.database,
-        require_tls=runtime != "local",  # each of its images has TLS
+        require_tls=deployment.in_containers,  # each of its images has TLS
         parameters={},
         local=LocalSpec(bindir=wishes.bindir),
         sidecars=_sidecars(runtime, endpoint),
@@ -160,13 +162,13 @@ def _without_context(host: str) -> str:
     return host.replace(named[0], ssh.of_context(named[1])) if named else host
 
 
-def _nodes(wishes: InitOptions, places: HostsSpec | None) -> tuple[NodeSpec, ...]:
+def _nodes(wishes: InitOptions, places: HostsSpec) -> tuple[NodeSpec, ...]:
     """One after the other on this machine; over several hosts, spread evenly."""
-    if places is None or len(places.hosts) == 1:
+    if len(places.machines) <= 1:
         first = wishes.first_port or free_ports(wishes.nodes, 5432)
-        host = places.hosts[0].name if places else None
+        host = places.machines[0].name if places else None
         return tuple(NodeSpec(f"db{i + 1}", first + i, host=host) for i in range(wishes.nodes))
-    names, first = [host.name for host in places.hosts], wishes.first_port or 5432
+    names, first = [host.name for host in places.machines], wishes.first_port or 5432
     return tuple(
         NodeSpec(f"db{i + 1}", first + i // len(names), host=names[i % len(names)]) for i in range(wishes.nodes)
     )

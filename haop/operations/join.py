@@ -19,7 +19,7 @@ def join(project: Project) -> str:
         Refused: the project has its `.env`, or its cluster has no hosts.
         HaopError: no host has them; with the reason of each.
     """
-    if not (places := project.spec.places):
+    if not (places := project.spec.hosts):
         raise Refused("this cluster runs on one machine", hint=f"copy {ENV} and .haop from its folder there")
     if (project.root / ENV).exists():
         raise Refused(f"{project.root} has its {ENV} already", hint="to read that of the cluster, move it away")

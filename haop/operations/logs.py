@@ -11,7 +11,6 @@ from haop.model.config.hosts import WATCHER
 from haop.model.service import LogLine
 from haop.postgres.log import LEVELS
 from haop.project import Event, Project, audit
-from haop.runtimes.base import Unattended
 
 
 def merged(
@@ -20,8 +19,8 @@ def merged(
     """The log entries of these nodes, oldest first; without names, of all nodes, with haop's own events."""
     spec = cluster.project.spec
     others = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
-    if spec.places:
-        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.places.hosts)]
+    if spec.hosts:
+        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
     names = [name if name in others else cluster.require_node(name) for name in nodes]
     names = names or [*(node.name for node in spec.nodes), *others]
     entries = cluster.runtime.logs(names, follow=follow, since=since)
@@ -73,7 +72,7 @@ def _at(event: Event) -> datetime:
 def _endings(project: Project) -> list[Event]:
     try:
         runtime = Cluster.of(project).runtime
-        endings = runtime.endings() if isinstance(runtime, Unattended) else ()
+        endings = runtime.endings()
     except HaopError:  # without Docker or .env, the audit trail is still readable
         return []
     return [

@@ -23,8 +23,6 @@ from haop.postgres import examine, replication
 from haop.postgres.connection import connected
 from haop.project import CONFIG, ENV, Project, guard_hold, intent, load, moved, rendering
 from haop.project.audit import audited
-from haop.runtimes.base import Remote
-from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system import state_file
@@ -54,7 +52,7 @@ def successor(old: Cluster, folder: Path, wishes: InitOptions) -> Project:
         _require_successor(project, old, wishes)
     elif wishes.hosts:
         _primary(old)
-        old.check_image()
+        old.runtime.check_image()
         project = write_project(folder, _files(old, folder, wishes))
     else:
         raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
@@ -67,13 +65,13 @@ def successor(old: Cluster, folder: Path, wishes: InitOptions) -> Project:
 
 def _require_successor(project: Project, old: Cluster, wishes: InitOptions) -> None:
     """Refuse a folder that has another cluster."""
-    same = project.spec.places and project.secrets().postgres_password == old.secrets.postgres_password
+    same = project.spec.hosts and project.secrets().postgres_password == old.secrets.postgres_password
     for name in _AUTHORITY:
         known = project.tls / name
         same = same and (not known.exists() or known.read_bytes() == (old.project.tls / name).read_bytes())
     if not same:
         raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
-    if wishes.hosts and project.spec.places and places(wishes).hosts != project.spec.places.hosts:
+    if wishes.hosts and project.spec.hosts and places(wishes).machines != project.spec.hosts.machines:
         hint = "omit --host to use these; to begin anew, delete that folder: haop down --volumes there, then rm -r"
         raise Refused(f"{project.root} has other hosts", hint=hint)
 
@@ -82,7 +80,7 @@ def uncopied(old: Cluster) -> Sequence[str]:
     """The replication slots of others, which the new cluster will not have."""
     spec, observed = old.project.spec, old.engine.observe()
     known = {node.slot for node in spec.nodes} | {
-        slot_of(name) for name in (spec.places.followers if spec.places else ())
+        slot_of(name) for name in (spec.hosts.followers if spec.hosts else ())
     }
     return [slot.name for slot in observed.primary.server.slots if slot.name not in known] if observed.primary else []
 
@@ -99,7 +97,6 @@ def _files(old: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]:
     spec, names = old.project.spec, tuple(node.name for node in old.project.spec.nodes)
     wished = replace(wishes, postgres=spec.postgres, engine="patroni", durability=str(spec.durability))
     made = specification(folder, wished, "hosts")
-    assert made.places
     renamed = tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(made.nodes, 1))
     made = replace(
         made,
@@ -108,7 +105,7 @@ def _files(old: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]:
         owner=spec.owner,
         nodes=renamed,
         parameters=spec.parameters,
-        places=replace(made.places, followers=names, allow=_clients(spec)),
+        hosts=replace(made.hosts, followers=names, allow=_clients(spec)),
         sync_strict=spec.sync_strict,
         compose=replace(made.compose, image=spec.compose.image),  # its extensions, and how it sorts text
     )
@@ -119,7 +116,7 @@ def _files(old: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]:
 
 def _clients(spec: ClusterSpec) -> tuple[str, ...]:
     """The networks of clients that the old cluster names, unless that is every address."""
-    named = (*((spec.places and spec.places.allow) or ()), *(spec.endpoint.allow if spec.endpoint else ()))
+    named = (*((spec.hosts and spec.hosts.allow) or ()), *(spec.endpoint.allow if spec.endpoint else ()))
     return tuple(dict.fromkeys(network for network in named if ipaddress.ip_network(network).prefixlen))
 
 
@@ -222,7 +219,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     primary = _primary(old)
     place = old.runtime.endpoint(primary)
     _check(new, place)
-    with runtime.lend(place) if isinstance(runtime, Remote) else nullcontext(place) as reachable:
+    with runtime.lend(place) as reachable:
         moved.arrive(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
         _admit(old, new, progress)
@@ -250,12 +247,12 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
 
 def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:
     """Let the copy connect. Containers reach a host that is this machine from their own network, others through NAT."""
-    if not isinstance(old.runtime, HostsRuntime) or not (places := old.project.spec.places):
+    if not isinstance(old.runtime, HostsRuntime) or not (places := old.project.spec.hosts):
         return
-    addresses = {address for host in places.hosts for address in ssh.resolved(host.address)}
-    if isinstance(new.runtime, ComposeRuntime) and ssh.routed(addresses) & addresses:
+    addresses = {address for host in places.machines for address in ssh.resolved(host.address)}
+    if new.deployment.has_service_network and ssh.routed(addresses) & addresses:
         new.runtime.create(new.services(), progress.step)
-        old.runtime.admit(new.runtime.stack.containers.subnets(new.project.spec.name))
+        old.runtime.admit(new.runtime.containers(new.project.spec.nodes[0].name).subnets(new.project.spec.name))
     else:
         old.runtime.admit()
 
@@ -280,7 +277,7 @@ def _check(new: Cluster, place: Endpoint) -> None:
     root = new.project.root
     if new.engine.observe().primary:
         raise Refused(f"{root} is a running cluster with data of its own", hint="name another folder")
-    if new.project.spec.runtime == "compose" and place.host.startswith("127."):
+    if new.project.spec.deployment.has_service_network and place.host.startswith("127."):
         hint = "give the hosts addresses of their own, or move the data with pg_dump"
         raise Refused(f"the containers of {root} cannot reach {place} of this machine", hint=hint)
 

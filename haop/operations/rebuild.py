@@ -18,7 +18,7 @@ def plan(cluster: Cluster, node: str) -> str:
         Refused: there is no such node, or it is the primary.
         NoPrimary: there is no primary to clone.
     """
-    cluster.check_image()
+    cluster.runtime.check_image()
     return cluster.engine.rebuild(cluster.require_node(node)).plan
 
 

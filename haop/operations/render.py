@@ -12,7 +12,6 @@ from pathlib import Path, PurePosixPath
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.project import Project, actor
-from haop.runtimes.base import Unattended
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -64,7 +63,7 @@ def refresh(cluster: Cluster) -> Rendering:
         Refused: a file was edited by hand.
     """
     changes = write(cluster.project, cluster.stack())
-    if isinstance(cluster.runtime, Unattended):
+    if cluster.deployment.in_containers:
         cluster.runtime.provide(cluster.services())
     return changes
 

@@ -17,7 +17,7 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
     """
     if to:
         cluster.require_node(to)
-    cluster.check_image()
+    cluster.runtime.check_image()
     chosen = cluster.engine.switchover(to).plan
     if problem := status.disturbance(cluster, status.observe(cluster)):
         raise NoPrimary(f"switchover not started: {problem.message}", hint=problem.hint)

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from haop.cluster import Cluster, disks, orphans
 from haop.cluster.feature import features
-from haop.engines.base import Distributed, ignored
+from haop.engines.base import ignored
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import lost
@@ -17,7 +17,6 @@ from haop.operations import render, status
 from haop.operations import restart as restarts
 from haop.project import intent
 from haop.project.audit import audited
-from haop.runtimes.base import KeepsData
 from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
@@ -49,7 +48,7 @@ def up(
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
     engine = cluster.engine
-    rearrangement = engine.rearrangement() if isinstance(engine, Distributed) else None
+    rearrangement = engine.rearrangement()
     moves = rearrangement.plan if rearrangement else ()
     left = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
     removals = orphans.removal_plan(cluster, left) if prune else ()
@@ -81,8 +80,7 @@ def up(
         if prune and left:
             orphans.remove(cluster, left, progress)
             outcome.detail += f"; removed {', '.join(left)}"
-        if isinstance(engine, Distributed):
-            engine.record_hosts(forget_silent=prune)
+        engine.record_hosts(forget_silent=prune)
         for feature in features():
             feature.after_up(cluster, progress)
         assessment = _restart_outdated(cluster, outdated, progress, consent)
@@ -97,8 +95,7 @@ def up(
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
     """Once more if a node has ended meanwhile: a command that was killed may have told it to stop just before."""
     running = [node.name for node in cluster.project.spec.nodes if _is(cluster, node.name, State.RUNNING)]
-    engine = cluster.engine
-    once = partial(engine.converge, accept_loss=accept_loss) if isinstance(engine, Distributed) else engine.converge
+    once = partial(cluster.engine.converge, accept_loss=accept_loss)
     try:
         done = once(services, progress)
     except HaopError:
@@ -118,7 +115,7 @@ def _is(cluster: Cluster, node: str, state: State) -> bool:
 def _end_intruders(cluster: Cluster) -> None:
     """Kill servers that run on the data of fenced nodes, before anything else: they may use a node's port."""
     runtime, nodes = cluster.runtime, [node.name for node in cluster.project.spec.nodes]
-    if isinstance(runtime, KeepsData) and any(runtime.state(name).intruder for name in nodes):
+    if runtime.data and any(runtime.state(name).intruder for name in nodes):
         with audited(cluster.project, "kill intruder") as outcome:
             killed = {name: runtime.data.enforce(name) for name in nodes}
             outcome.detail = "; ".join(
@@ -131,7 +128,7 @@ def _end_intruders(cluster: Cluster) -> None:
 def _complete_restore(cluster: Cluster) -> None:
     """Stop a primary whose data a restore was to replace when haop was killed; its next start replaces them."""
     runtime = cluster.runtime
-    if isinstance(runtime, KeepsData):
+    if runtime.data:
         for node in cluster.project.spec.nodes:
             if runtime.data.replacing(node.name) and _is(cluster, node.name, State.RUNNING):
                 runtime.stop(node.name)

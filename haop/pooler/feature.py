@@ -21,7 +21,7 @@ from haop.postgres import roles
 from haop.postgres.connection import Login, connected
 from haop.postgres.errors import Unanswered
 from haop.postgres.queries import query
-from haop.runtimes.base import Repeatable
+from haop.runtimes.base import Runtime
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -91,15 +91,13 @@ class Pooled:
     """A pooler that runs."""
 
     cluster: Cluster
-    runtime: Repeatable
+    runtime: Runtime
     service: Service
 
     @classmethod
     def of(cls, cluster: Cluster) -> "tuple[Pooled, ...]":
         """Those of a cluster: over several hosts one on each."""
         runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
-        if not isinstance(runtime, Repeatable):
-            return ()
         running = [name for name in names if runtime.state(name).state is State.RUNNING]
         services = cluster.services() if running else {}
         return tuple(cls(cluster, runtime, services[name]) for name in running)

@@ -136,7 +136,7 @@ class Project:
             mode = path.stat().st_mode
         except OSError as error:
             hint = "restore it from your backup: it has the passwords of the running cluster"
-            if self.spec.places:
+            if self.spec.hosts:
                 hint = "read it from a host of the running cluster: haop join"
             raise BadConfiguration(f"{path}: cannot be read ({error.strerror})", hint=hint) from error
         if mode & 0o077 and not exposed:
@@ -147,7 +147,7 @@ class Project:
             values = dotenv.dotenv_values(path, interpolate=False, encoding="utf-8-sig")
         except (OSError, UnicodeDecodeError) as error:
             raise BadConfiguration(f"{path}: cannot be read ({error})") from error
-        unused = set() if self.spec.in_containers else {"cluster_id"}
+        unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
         more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
         return Secrets.from_environment(values, path, unused, more)
 

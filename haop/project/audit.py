@@ -46,7 +46,7 @@ def audited(
 ) -> Iterator[Outcome]:
     """Record the action with its outcome and duration. A refused action changed nothing and is not recorded."""
     begun, outcome = clock.monotonic(), Outcome()
-    if action == "down" and project.spec.places:  # at its end there is no etcd to tell the other operators
+    if action == "down" and project.spec.hosts:  # at its end there is no etcd to tell the other operators
         record(project, action, "etcd stops, too", outcome="begun", clock=clock)
     try:
         yield outcome
@@ -82,7 +82,7 @@ def audited(
 
 def share(project: Project) -> None:
     """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
-    if not project.spec.places:
+    if not project.spec.hosts:
         return
     from haop.etcd import client, journal  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
@@ -105,7 +105,7 @@ def of_others(project: Project) -> list[Event]:
     Raises:
         ConnectionFailed: no member of etcd answers.
     """
-    if not project.spec.places:
+    if not project.spec.hosts:
         return []
     from haop.etcd import client, journal  # noqa: PLC0415 - see above
 

@@ -40,7 +40,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
     beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
-    strict = "ANY 1 (*)" if spec.places else quorum(node.name for node in spec.nodes)
+    strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
@@ -52,10 +52,10 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "parameters": spec.parameters,
         "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and spec.postgres >= 17,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
-        "container": spec.in_containers,
-        "patroni": bool(spec.places),
+        "container": spec.deployment.in_containers,
+        "patroni": bool(spec.hosts),
         "strict": strict if spec.sync_strict else "",
-        "linux": spec.in_containers or sys.platform == "linux",
+        "linux": spec.deployment.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
         "adopted": list(spec.adopted),
@@ -153,7 +153,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         nodes=spec.nodes,
         parameters=spec.parameters,
         require_tls=spec.require_tls,
-        places=spec.places,
+        places=spec.hosts,
         endpoint=spec.endpoint,
         sync_strict=spec.sync_strict,
         bindir=spec.local.bindir,

@@ -1,13 +1,18 @@
-"""The interface of every runtime, and optional capabilities."""
+"""The interface of the runtimes."""
 
+import shutil
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from pathlib import Path, PurePosixPath
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+from haop.errors import HaopError
 from haop.model.service import Ending, Endpoint, Exit, LogLine, Service, ServiceState
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
 
 # Announces a step that may take a while; the function that it yields reports progress.
 Step: TypeAlias = Callable[[str], AbstractContextManager[Callable[[str], None]]]
@@ -47,6 +52,9 @@ class Runtime(Protocol):
         Raises:
             Refused: something that exists belongs to another cluster.
         """
+
+    def provide(self, services: Mapping[str, Service]) -> None:
+        """Write the secrets that services need to start."""
 
     def refresh(self, names: Sequence[str]) -> None:
         """Give running nodes the secrets that `provide` has written since their start."""
@@ -108,53 +116,8 @@ class Runtime(Protocol):
     def resume(self, name: str) -> None:
         """Unfreeze them."""
 
-
-@runtime_checkable
-class Partitionable(Protocol):
-    """A runtime that can disconnect its services from their networks."""
-
-    def cut(self, name: str, *, clients: bool = True) -> None:
-        """Disconnect a node from its peers and, by default, its clients; its processes keep running."""
-
-    def reconnect(self, name: str) -> None:
-        """Connect it again."""
-
-
-@runtime_checkable
-class Machines(Protocol):
-    """A runtime whose services are on several machines."""
-
-    @property
-    def shared(self) -> str | None:
-        """Why no machine can fail alone; None if each can."""
-
-    def power_off(self, name: str) -> None:
-        """Make the machine of a service disappear for a minute at most, with everything that runs there."""
-
-    def deafen(self, name: str) -> None:
-        """Let nothing from the other machines arrive at that of a service, which still sends, for a minute at most."""
-
-    def interrupt(self, names: Sequence[str]) -> None:
-        """Kill services, which start again by themselves after a minute at most."""
-
-    def mend(self) -> None:
-        """End at once whatever of that is in force."""
-
-
-@runtime_checkable
-class Remote(Protocol):
-    """A runtime whose servers cannot reach what listens on this machine alone."""
-
-    def lend(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
-        """Let them reach a server of this machine while the context is open; the address that they use."""
-
-
-@runtime_checkable
-class Repeatable(Protocol):
-    """A runtime in which a service's script can run once more, beside the running service."""
-
     def run_script(self, service: Service, *arguments: str) -> str:
-        """Run it with these arguments, and wait. Returns what it prints.
+        """Run a service's script once more, beside the service, and wait. Returns what it prints.
 
         Raises:
             HaopError: it failed; with its last lines.
@@ -163,7 +126,9 @@ class Repeatable(Protocol):
     def run_apart(
         self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Run it with these arguments, without a network, and yield what it prints. It ends with the generator.
+        """Run a service's script with these arguments, without a network, and yield its output.
+
+        The script is stopped when the generator is closed.
 
         Args:
             service: whose script runs. It finds a place for data in `HAOP_PLACE`: a path that does not exist yet.
@@ -175,55 +140,83 @@ class Repeatable(Protocol):
             HaopError: it failed; with its last lines.
         """
 
+    # What follows has a default, because only some runtimes need it.
 
-@runtime_checkable
-class Addressable(Protocol):
-    """A runtime whose services have addresses of their own."""
+    @property
+    def data(self) -> "Data | None":
+        """The data and fence markers of the nodes; None if the engine manages them."""
+        return None
+
+    @property
+    def machines(self) -> "Machines | None":
+        """None if all services are on this machine."""
+        return None
+
+    def containers(self, name: str) -> "Containers":
+        """The containers on the machine of a service; only for a deployment `in_containers`."""
+        raise HaopError(f"{name} does not run in a container")
+
+    def cut(self, name: str, *, clients: bool = True) -> None:
+        """Disconnect a node from its peers and, by default, its clients; only for a deployment `in_containers`."""
+        raise HaopError(f"{name} does not run in a container")
+
+    def reconnect(self, name: str) -> None:
+        """Connect a node again, if it was disconnected."""
+        return
+
+    def check_image(self) -> None:
+        """Refuse an image of another major version than `haop.toml` names, before a node is stopped or cloned."""
+        return
+
+    def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
+        """The files of `stack/` that only this runtime needs; calls `services` only if the files describe them."""
+        return {}
+
+    def endings(self) -> Sequence[Ending]:
+        """The last unexpected exit of each service, as far as the runtime knows it."""
+        return ()
 
     def address(self, name: str) -> str | None:
-        """That of a running service on the applications' network; this machine may have no route to it."""
+        """The address of a running service on the applications' network; this machine may have no route to it."""
+        return None
 
+    def lend(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
+        """Let the servers reach a server of this machine while the context is open; the address that they use."""
+        return nullcontext(place)
 
-@runtime_checkable
-class Enterable(Protocol):
-    """A runtime in which psql can run beside a node's server."""
+    def psql(self) -> Path | None:
+        """The psql on this machine that fits the servers best; None if there is none."""
+        return Path(found) if (found := shutil.which("psql")) else None
 
-    def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
-        """The command that runs psql beside a node's server, as the superuser or the owner; without any secret.
+    def psql_within(
+        self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
+    ) -> tuple[str, ...] | None:
+        """The command that runs psql in a node's container, without any secret; None if there is no such command.
 
         Raises:
             HaopError: the node is not running.
         """
+        return None
 
 
-@runtime_checkable
-class Unattended(Protocol):
-    """A runtime that can start its services without haop, even the first time; it needs files for that."""
+class Machines(Protocol):
+    """Faults of whole machines, for drills."""
 
-    def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
-        """The files of `stack/` that only this runtime needs; calls `services` only if the files describe them."""
+    @property
+    def obstacle(self) -> str | None:
+        """Why no machine can fail alone; None if each can."""
 
-    def provide(self, services: Mapping[str, Service]) -> None:
-        """Write the secrets that services need to start without haop."""
+    def power_off(self, name: str) -> None:
+        """Make the machine of a service disappear for a minute at most, with everything that runs there."""
 
-    def endings(self) -> Sequence[Ending]:
-        """The last unexpected exit of each service, as far as the runtime knows it."""
+    def drop_inbound(self, name: str) -> None:
+        """Let nothing from the other machines arrive at that of a service, which still sends, for a minute at most."""
 
+    def interrupt(self, names: Sequence[str]) -> None:
+        """Kill services, which start again by themselves after a minute at most."""
 
-@runtime_checkable
-class RunsImages(Protocol):
-    """A runtime whose PostgreSQL programs are those of an image."""
-
-    def check_image(self) -> None:
-        """Refuse an image of another major version than `haop.toml` names."""
-
-
-@runtime_checkable
-class Equipped(Protocol):
-    """A runtime whose PostgreSQL programs are on this machine."""
-
-    def psql(self) -> Path | None:
-        """The psql on this machine that fits the servers best; None if there is none."""
+    def clear_faults(self) -> None:
+        """End at once whatever of that is in force."""
 
 
 class Files(Protocol):
@@ -318,12 +311,3 @@ class Data(Files, Protocol):
 
     def give_back(self, name: str) -> None:
         """Undo `readmit(rebuild=True)` for a stopped node: restore its data and its marker."""
-
-
-@runtime_checkable
-class KeepsData(Protocol):
-    """A runtime in which haop can read and fence the nodes' data without their server."""
-
-    @property
-    def data(self) -> Data:
-        """The data of its nodes."""

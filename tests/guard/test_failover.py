@@ -13,7 +13,6 @@ from haop.guard import process
 from haop.model.service import Service, State
 from haop.operations import rebuild
 from haop.project import guard_hold
-from haop.runtimes.base import Partitionable
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -76,7 +75,6 @@ def test_removed_container_triggers_failover(shop: Cluster) -> None:
 @only_compose  # local processes cannot be partitioned
 def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> None:
     old = support.primary_of(shop)
-    assert isinstance(shop.runtime, Partitionable)
     with clients(shop) as writers:
         shop.runtime.cut(old)
         await_primary(shop, but=old)

@@ -70,7 +70,7 @@ def test_commands_and_guard_work_with_unusual_settings(hostile: Cluster, haop: H
     run("status")
     run("status", "--json")
     run("up", "--yes")
-    without_fsync = not hostile.project.spec.in_containers  # doctor reports that as an error
+    without_fsync = not hostile.project.spec.deployment.in_containers  # doctor reports that as an error
     assert "not examined" not in run("doctor", code=3 if without_fsync else 0)
     run("check", "--contents")
     run("dsn")

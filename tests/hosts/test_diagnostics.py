@@ -136,7 +136,7 @@ def test_ssh_alias_keeps_its_case_and_refused_forwarding_is_reported(shop, lab):
     machine = lab[1][0]
     keys, alias = machine.folder.parent, f"Shop-{shop.project.spec.name}"
     config, authorized = Path(f"/etc/ssh/ssh_config.d/{alias}.conf"), keys / "id.pub"
-    host = replace(shop.project.spec.places.hosts[0], docker=f"ssh://root@{alias}")
+    host = replace(shop.project.spec.hosts.machines[0], docker=f"ssh://root@{alias}")
     key = authorized.read_text()
     known = f" IdentityFile {keys}/id\n GlobalKnownHostsFile {keys}/known_hosts\n"
     config.write_text(f"Host {alias}\n HostName {machine.address}\n{known}")

@@ -259,7 +259,7 @@ def test_doctor_finds_patroni_config_drift_and_up_reverts_it(haop: Haop, shop: C
 
 @pytest.mark.core("patroni")
 def test_etcd_and_patroni_require_a_client_certificate(shop: Cluster) -> None:
-    places = shop.project.spec.places
+    places = shop.project.spec.hosts
     assert places
     ports = [places.etcd_port, places.etcd_port + 1, *(https.port_of(node) for node in shop.project.spec.nodes)]
     without_certificate = ssl.create_default_context(cafile=str(shop.project.state / "tls" / "ca.crt"))

@@ -69,7 +69,7 @@ def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop:
 
 
 def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
-    assert shop.project.spec.places
+    assert shop.project.spec.hosts
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
 
 

@@ -90,7 +90,7 @@ def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, mo
 
 
 def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
-    if shop.engine.promotes_itself:
+    if not shop.deployment.has_guard:
         pytest.skip("Patroni demotes it by itself")
     primary, standby = support.primary_of(shop), support.standby_of(shop)
 
@@ -126,7 +126,7 @@ def reads_from_standby(cluster: Cluster) -> bool | None:
 
 def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
     """Every switchover has a short phase without a primary; this test prolongs it."""
-    if shop.engine.promotes_itself:
+    if not shop.deployment.has_guard:
         pytest.skip("Patroni leaves no standby without a primary")
     standby, probes = support.standby_of(shop), set[tuple[object, ...]]()
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")

@@ -22,7 +22,7 @@ def assert_all_agree(cluster: Cluster) -> Found:
     The commands run one after another, so they may disagree briefly after a change.
     """
     rounds: list[dict[str, Found]] = []
-    commands = COMMANDS[:-1] if cluster.engine.promotes_itself else COMMANDS
+    commands = COMMANDS if cluster.deployment.has_guard else COMMANDS[:-1]
 
     def agree() -> bool:
         rounds.append({" ".join(command): _findings(cluster, *command) for command in commands})

@@ -113,7 +113,7 @@ def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int)
         assert states(cluster) == {State.STOPPED}
         found = up(cluster, Quiet())
         assert found.health is Health.HEALTHY
-        assert cluster.engine.promotes_itself or support.primary_of(cluster) == primary
+        assert not cluster.deployment.has_guard or support.primary_of(cluster) == primary
         assert support.sql(cluster, support.standby_of(cluster), "SELECT answer FROM kept") == [(42,)]
 
 

@@ -95,7 +95,7 @@ def test_switchover_under_load_loses_no_write(shop: Cluster, repetition: int) ->
     with load(shop) as measured:
         plan = switch(shop)
         assert support.primary_of(shop) == plan.new
-        if not shop.engine.promotes_itself:
+        if shop.deployment.has_guard:
             decision = support.streaming(shop).last_decision(plan.old)
             assert decision.startswith("follow"), "it stopped at the last byte: nothing to rewind"
     measurement = measured()

@@ -26,7 +26,6 @@ from haop.system.waiting import wait_until
 
 class Single:
     keeper = None
-    promotes_itself = False
 
     def __init__(self, project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> None:
         self.spec, self.secrets, self.runtime, self.accounts = project.spec, secrets, runtime, accounts
@@ -63,7 +62,13 @@ class Single:
             return Unreachable(name=name, endpoint=place, service=service, reason=error.message)
         return Reachable(name=name, endpoint=place, service=service, server=server)
 
-    def converge(self, services: Mapping[str, Service], progress: Progress) -> str:
+    def rearrangement(self) -> None:
+        return None
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        pass
+
+    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         with progress.step("start the server"):
             for service in services.values():
                 self.runtime.start(service)
@@ -85,7 +90,7 @@ class Single:
     def findings(self, *_: object) -> tuple[Finding, ...]:
         return ()
 
-    def alone(self, *_: object) -> AbstractContextManager[None]:
+    def cluster_lock(self, *_: object) -> AbstractContextManager[None]:
         return nullcontext()
 
     def _refuse(self, *_: Any, **__: Any) -> NoReturn:

@@ -17,7 +17,6 @@ from haop.errors import HaopError
 from haop.guard import process
 from haop.model.service import State
 from haop.postgres.connection import Login, connected
-from haop.runtimes.base import Partitionable
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support
@@ -195,14 +194,12 @@ class Stage:
         for name in self.names:
             if runtime.state(name).state is State.PAUSED:
                 runtime.resume(name)
-            if isinstance(runtime, Partitionable):
-                runtime.reconnect(name)
+            runtime.reconnect(name)
         for pid in self._frozen_guards:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
 
     def _partition(self, node: str, _: float) -> None:
-        assert isinstance(self.cluster.runtime, Partitionable)
         self.cluster.runtime.cut(node)
 
     def _full_disk(self, node: str, _: float) -> None:

@@ -38,14 +38,14 @@ def power_cut(site, rng):
 
 
 def etcd_lost_on_one(site, rng):
-    host = rng.choice(site.cluster.project.spec.places.voters)
+    host = rng.choice(site.cluster.project.spec.hosts.voters)
     site.delete(host, f"etcd-{host}")
 
 
 def etcd_lost_on_all(site, rng):
     if is_down := rng.choice((False, True)):
         site.ok("down")
-    for host in site.cluster.project.spec.places.voters:
+    for host in site.cluster.project.spec.hosts.voters:
         site.delete(host, f"etcd-{host}")
     if is_down:
         node = rng.choice([*site.nodes])

@@ -17,7 +17,7 @@ from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.examination import REGISTRY, judge
 from haop.doctor.facts import Facts, GitSeen, ProjectSeen, StackSeen
-from haop.model.config.hosts import HostSpec, HostsSpec
+from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec
 from haop.model.diagnosis import (
@@ -112,7 +112,7 @@ def healthy_facts(runtime: str) -> Facts:
     """The facts of a healthy pair: db1 is the primary."""
     spec = haop_toml(
         runtime=runtime,
-        places=PLACES if runtime == "hosts" else None,
+        hosts=PLACES if runtime == "hosts" else NO_HOSTS,
         compose=ComposeSpec(image="postgres:18.1"),
         sidecars={"redis": Redis(image="redis:7.2"), "web": WEB} if runtime == "compose" else {},
     )
@@ -184,7 +184,7 @@ def voter(host: str, **values: Any) -> Change:
 
 def watchdog(name: str, state: str) -> Change:
     def named(facts: Facts) -> Facts:
-        return spec(places=replace(facts.spec.places, watchdog="/dev/watchdog"))(facts)
+        return spec(hosts=replace(facts.spec.hosts, watchdog="/dev/watchdog"))(facts)
 
     return both(named, outlook(name, watchdog=state))
 

@@ -76,7 +76,7 @@ def up(
     if not from_backup and (to_time or to_name or to_lsn or line):
         raise Refused("a target and --line are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up")
-    if accept_loss and not (from_backup or cluster.project.spec.places):
+    if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
         warn_of_git(cluster.project)

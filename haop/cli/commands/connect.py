@@ -244,13 +244,13 @@ def dsn(
 
 
 def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
-    places = cluster.project.spec.places
+    places = cluster.project.spec.hosts
     if (host := target.hosts[0].host).startswith("127."):
         yield f"{host} works only on a machine of the cluster; for others, set listen and allow under [endpoint]"
     elif not target.direct:
         yield "that machine's address must be in allow under [endpoint] in haop.toml"
-        if places and len(places.hosts) > 1:
-            others = ", ".join(each.address for each in places.hosts[1:])
+        if places and len(places.machines) > 1:
+            others = ", ".join(each.address for each in places.machines[1:])
             yield f"this address is lost with its host; {others} also work"
     elif places and places.allow is not None:
         yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"

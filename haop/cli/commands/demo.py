@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from haop.errors import Degraded, Refused
+from haop.model.config.deployment import DEPLOYMENTS
 
 if TYPE_CHECKING:
     from haop.web.demo import Pages
@@ -54,7 +55,7 @@ def demo(
     page: Path | None = None
     with _folder(keep=keep) as folder:
         ctx.find_root().obj = folder
-        name = "shop" if runtime == "local" else f"shop-demo-{os.getpid()}"
+        name = f"shop-demo-{os.getpid()}" if DEPLOYMENTS[runtime].in_containers else "shop"
         with (step := begin(f"init {name} --runtime {runtime} --durability sync")):
             setup.init(step, Path(), name=name, runtime=runtime, durability="sync", database="shop")
         cleanup = [f"haop -C {shlex.quote(str(folder))} down --volumes"]
@@ -112,7 +113,7 @@ def _begin(ctx: typer.Context, command: str) -> typer.Context:
 def _require_web(runtime: str) -> None:
     from haop.web import demo as demo_web
 
-    if runtime != "local":
+    if DEPLOYMENTS[runtime].in_containers:
         raise Refused(
             "--web works only with --runtime local",
             hint="with compose, a [web] table without an image in haop.toml runs the same application",

@@ -56,7 +56,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
     cluster = open_cluster(ctx)
     project = cluster.project
-    if cluster.engine.promotes_itself:
+    if not cluster.deployment.has_guard:
         raise Refused("no guard runs here: Patroni fails over by itself, unless it is paused", hint="haop status")
     guard, idle_reason = process.running_guard(project), guard_hold.reason(project)
     newest = (event for event in project.newest_events() if event.action.startswith("guard"))
@@ -124,7 +124,7 @@ def pause(
 
     cluster = open_cluster(ctx)
     project = cluster.project
-    if cluster.engine.promotes_itself:
+    if not cluster.deployment.has_guard:
         if duration:
             raise Refused("Patroni's pause has no end", hint="omit --for; to end it: haop guard resume")
         cluster.engine.pause(on=True)
@@ -152,7 +152,7 @@ def resume(ctx: typer.Context) -> None:
     from haop.project import guard_hold
 
     cluster = open_cluster(ctx)
-    if cluster.engine.promotes_itself:
+    if not cluster.deployment.has_guard:
         cluster.engine.pause(on=False)
         OUT.print("Patroni fails over again")
         return

@@ -90,14 +90,14 @@ def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], No
 
     for slot in moving.uncopied(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
-    if (places := new.project.spec.places) and places.allow == ():
+    if (places := new.project.spec.hosts) and places.allow == ():
         ERR.print(f"in {new.project.root} {ADMITS}", style="yellow", soft_wrap=True)
     elif places and places.allow:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(places.allow)}"
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
     other = new if held is old else old
     try:
-        with locks.held(other.project, "move"), other.engine.alone("move"):
+        with locks.held(other.project, "move"), other.engine.cluster_lock("move"):
             show_started(new, moving.move(old, new, Steps(), ask), as_json=False)
     except KeyboardInterrupt:
         ERR.print(f"\n{moving.interrupted(old, new)}", style="yellow", soft_wrap=True)
@@ -130,7 +130,7 @@ def _give_up(here: "Cluster", *, assume: bool) -> None:
     with ExitStack() as held:
         if there:
             held.enter_context(locks.held(there.project, "move"))
-            held.enter_context(there.engine.alone("move"))
+            held.enter_context(there.engine.cluster_lock("move"))
         problem = moving.doubt(there) if there else f"{left.to if left else 'its folder'} is gone"
         if problem:
             confirm_in_person(

@@ -102,7 +102,7 @@ def _print_summary(result: "Initialised") -> None:
     root, spec = result.project.root, result.project.spec
     ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
     OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
-    if spec.places and len(spec.places.hosts) > 1:
+    if spec.hosts and len(spec.hosts.machines) > 1:
         OUT.print(ADMITS, soft_wrap=True)
     if result.why:
         OUT.print(f"runtime {spec.runtime}: {result.why}", soft_wrap=True)
@@ -163,7 +163,7 @@ def warn_of_git(project: "Project") -> None:
     from haop.cli.output.console import ERR
 
     if project.repository:
-        content = "passwords, certificates" + (" and all databases" if project.spec.runtime == "local" else "")
+        content = "passwords, certificates" + ("" if project.spec.deployment.in_containers else " and all databases")
         ERR.print(
             f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})",
             style="yellow",

@@ -111,7 +111,7 @@ class Screen:
         """The guard, the backups and the last drill, in one line."""
         now, guard = SYSTEM_CLOCK.now(), process.running_guard(self._cluster.project)
         doing = "paused" if seen.paused else "not running" if not guard else "waits" if busy else "watches"
-        words = [] if self._cluster.engine.promotes_itself else [f"guard {doing}"]
+        words = [f"guard {doing}"] if self._cluster.deployment.has_guard else []
         if seen.closer and (backups := seen.closer.backups):
             words.append(f"last backup {elapsed(backups.newest, now)} ago" if backups.newest else "no backup yet")
         words.append(f"last drill {elapsed(seen.drilled_at, now)} ago" if seen.drilled_at else "never drilled")

@@ -70,13 +70,13 @@ def _role_gaps(facts: Facts) -> Iterator[Gap]:
 
 def _pooler_gaps(facts: Facts) -> Iterator[Gap]:
     yield from _status_gaps(facts)
-    if facts.spec.places and poolers(facts.spec.sidecars):
+    if facts.spec.hosts and poolers(facts.spec.sidecars):
         yield Gap("over several hosts each pooler answers only on its own host")
 
 
 def _endpoint_gaps(facts: Facts) -> Iterator[Gap]:
     yield from _status_gaps(facts)
-    if facts.spec.places and facts.spec.endpoint:
+    if facts.spec.hosts and facts.spec.endpoint:
         yield Gap("over several hosts haop does not connect through the endpoints")
 
 

@@ -88,8 +88,7 @@ def timeline_unknown(facts: Facts) -> Results:
 )
 def hosts_far(facts: Facts) -> Results:
     """Hosts whose round trips take longer than the pace in haop.toml allows for."""
-    assert facts.spec.places
-    pace = facts.spec.places.pace
+    pace = facts.spec.hosts.pace
     limit = PACES[pace].round_trip
     for node, outlook in facts.outlooks.items():
         if isinstance(outlook, Gap):
@@ -158,9 +157,8 @@ def packages_differ(facts: Facts) -> Results:
 )
 def no_watchdog(facts: Facts) -> Results:
     """Asynchronous replication: a watchdog limits the time in which writes are lost, and does not prevent it."""
-    assert facts.spec.places
     if facts.spec.durability is not Durability.SYNC:
-        which = "also with" if facts.spec.places.watchdog else "without"
+        which = "also with" if facts.spec.hosts.watchdog else "without"
         yield info(
             f"{which} a watchdog, a primary that is cut off acknowledges writes for some seconds, and they are lost",
             hint='set durability = "sync" in haop.toml: it then acknowledges nothing without a standby',
@@ -174,8 +172,7 @@ def no_watchdog(facts: Facts) -> Results:
 )
 def watchdog_unusable(facts: Facts) -> Results:
     """Nodes without a usable device, and a primary that has not armed it."""
-    assert facts.spec.places
-    if not (device := facts.spec.places.watchdog):
+    if not (device := facts.spec.hosts.watchdog):
         return
     for node, outlook in facts.outlooks.items():
         if isinstance(outlook, Gap):

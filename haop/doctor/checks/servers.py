@@ -40,7 +40,7 @@ def hba_open(facts: Facts) -> Results:
     for node, rule in _rules(facts):
         if isinstance(rule, Gap):
             yield rule
-        elif rule.address in _ANYWHERE and not facts.spec.places:  # over several hosts nobody knows the clients
+        elif rule.address in _ANYWHERE and not facts.spec.hosts:  # over several hosts nobody knows the clients
             yield warning(f"line {rule.line} of pg_hba.conf on {node} allows any address", node=node, hint=_HBA)
 
 
@@ -162,8 +162,8 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
     own = {node.slot for node in facts.spec.nodes}
     beside = {slot for sidecar in facts.spec.sidecars.values() for slot in sidecar.slots}
     for node, server in facts.reachable_servers.items():
-        if facts.spec.places:  # Patroni keeps the slots of all nodes on all nodes
-            known = own | {slot_of(name) for name in facts.spec.places.followers}
+        if facts.spec.hosts:  # Patroni keeps the slots of all nodes on all nodes
+            known = own | {slot_of(name) for name in facts.spec.hosts.followers}
         else:
             known = own - {facts.spec.node(node).slot} if node == facts.primary.name else set()
         for slot in server.slots:

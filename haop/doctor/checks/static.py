@@ -201,9 +201,7 @@ def sync_one_standby(facts: Facts) -> Results:
     """Synchronous replication with a single standby."""
     spec = facts.spec
     if spec.durability is Durability.SYNC and len(spec.nodes) == 2:
-        until = (
-            "it is back" if spec.sync_strict else f"{'Patroni' if spec.places else 'the guard'} stops waiting for it"
-        )
+        until = "it is back" if spec.sync_strict else f"{spec.deployment.failover_by} stops waiting for it"
         yield warning(
             f"durability is sync with one standby: if it fails, commits are blocked until {until}",
             hint="add a third node to haop.toml, then haop up; or durability = async",

@@ -5,7 +5,6 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import State
-from haop.runtimes.base import Machines
 
 _SECONDS = 10.0
 
@@ -22,19 +21,17 @@ class HostDown(Drill):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """It needs hosts that can fail alone."""
-        if isinstance(cluster.runtime, Machines):
-            return cluster.runtime.shared
+        if machines := cluster.runtime.machines:
+            return machines.obstacle
         return "all nodes are on one machine: power-cut is the drill for that"
 
     def inject(self, stage: Stage) -> None:
         """Switch it off."""
-        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
-        stage.cluster.runtime.power_off(stage.target)
+        stage.machines.power_off(stage.target)
 
     def undo(self, stage: Stage) -> None:
         """Switch it on."""
-        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
-        stage.cluster.runtime.mend()
+        stage.machines.clear_faults()
 
 
 class EtcdMember(Drill):
@@ -60,8 +57,7 @@ class EtcdMember(Drill):
 
     def inject(self, stage: Stage) -> None:
         """Kill them."""
-        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
-        stage.cluster.runtime.interrupt(self.killed(stage.cluster))
+        stage.machines.interrupt(self.killed(stage.cluster))
 
     def proof(self, stage: Stage) -> str | None:
         """Whether they have ended."""
@@ -75,8 +71,7 @@ class EtcdMember(Drill):
 
     def undo(self, stage: Stage) -> None:
         """Start them."""
-        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
-        stage.cluster.runtime.mend()
+        stage.machines.clear_faults()
 
 
 class EtcdMajority(EtcdMember):
@@ -89,7 +84,7 @@ class EtcdMajority(EtcdMember):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """It needs etcd."""
-        return None if cluster.project.spec.places else "this cluster has no etcd"
+        return None if cluster.project.spec.hosts else "this cluster has no etcd"
 
     def killed(self, cluster: Cluster) -> tuple[str, ...]:
         """More than half of the members."""

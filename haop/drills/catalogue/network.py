@@ -9,7 +9,6 @@ from haop.drills import queries
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
-from haop.runtimes.base import Machines, Partitionable
 
 _STANDBY_CUT_SECONDS = 3.0
 
@@ -36,20 +35,18 @@ class Partition(Drill):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """Processes of one machine have no network between them."""
-        if isinstance(cluster.runtime, Machines):
-            return cluster.runtime.shared
-        if isinstance(cluster.runtime, Partitionable):
+        if machines := cluster.runtime.machines:
+            return machines.obstacle
+        if cluster.deployment.in_containers:
             return None
         return f"the {cluster.project.spec.runtime} runtime cannot cut the network of a node"
 
     def inject(self, stage: Stage) -> None:
         """Cut it."""
-        assert isinstance(stage.cluster.runtime, Partitionable), "see obstacle()"
         stage.cluster.runtime.cut(stage.target, clients=self.clients)
 
     def undo(self, stage: Stage) -> None:
         """Connect it: a primary that was not fenced would accept writes now."""
-        assert isinstance(stage.cluster.runtime, Partitionable), "see obstacle()"
         stage.cluster.runtime.reconnect(stage.target)
         stage.hold(0.5)
 
@@ -83,8 +80,8 @@ class PartitionPeers(Partition):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """On one machine the guard sees the primary as the clients do, and nobody takes over."""
-        if isinstance(cluster.runtime, Machines):
-            return cluster.runtime.shared
+        if machines := cluster.runtime.machines:
+            return machines.obstacle
         return "all nodes are on one machine"
 
 
@@ -97,8 +94,7 @@ class PartitionOneWay(PartitionPeers):
 
     def inject(self, stage: Stage) -> None:
         """Cut one direction."""
-        assert isinstance(stage.cluster.runtime, Machines), "see obstacle()"
-        stage.cluster.runtime.deafen(stage.target)
+        stage.machines.drop_inbound(stage.target)
 
 
 class PartitionClients(Drill):

@@ -11,7 +11,6 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.guard import process
 from haop.model.service import State
 from haop.project import guard_hold
-from haop.runtimes.base import Unattended
 from haop.system import pids
 from haop.system.waiting import wait_until
 
@@ -58,13 +57,13 @@ class Crash(Drill):
 
     def obstacle(self, cluster: Cluster) -> str | None:
         """Processes have no restart policy."""
-        if isinstance(cluster.runtime, Unattended):
+        if cluster.deployment.in_containers:
             return None
         return f"the {cluster.project.spec.runtime} runtime has no restart policy"
 
     def inject(self, stage: Stage) -> None:
         """End it."""
-        end = queries.end_patroni if stage.cluster.engine.promotes_itself else queries.end_server
+        end = queries.end_server if stage.cluster.deployment.has_guard else queries.end_patroni
         end(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
 
     def react(self, stage: Stage) -> None:

@@ -134,8 +134,7 @@ class PatroniNodes(Nodes):
 
     def voters(self) -> list[Endpoint]:
         """Where the members of etcd answer, in the order of haop.toml."""
-        places = self.spec.places
-        assert places
+        places = self.spec.hosts
         return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters]
 
     def key(self, name: str = "") -> str:

@@ -48,7 +48,7 @@ class Converging:
     def run(self) -> str:
         """Start what does not run, set up the primary, verify. Returns what was done."""
         nodes = self._nodes
-        nodes.hosts.mend()
+        nodes.hosts.machines.clear_faults()
         started = self.start_etcd()
         dynamic_configuration.require_unsealed(nodes)
         self._require_unpaused()

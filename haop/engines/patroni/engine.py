@@ -33,8 +33,6 @@ _WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that ma
 class PatroniEngine(PatroniNodes):
     """Promotes by itself, by a majority of etcd's members. See `Engine`."""
 
-    promotes_itself = True
-
     def check(self, services: Mapping[str, Service]) -> None:
         """A copy of another cluster has no primary of its own."""
         dynamic_configuration.require_unsealed(self)
@@ -44,7 +42,7 @@ class PatroniEngine(PatroniNodes):
         return (*findings.findings(self, status), *findings.differences(self, status))
 
     @contextmanager
-    def alone(self, command: str) -> Iterator[None]:
+    def cluster_lock(self, command: str) -> Iterator[None]:
         """Hold the lock in etcd. If etcd does not run yet, `converge` takes it later."""
         self.lock = self.shared_lock(command)
         if not (locked := self.lock.acquire()) and command not in {"down", "render"}:

@@ -219,8 +219,7 @@ def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
 
 def endpoints(nodes: PatroniNodes) -> Mapping[str, Endpoint]:
     """Where each member of haop.toml answers clients, by the name of its service."""
-    assert nodes.spec.places
-    return {f"{VOTER}{host}": place for host, place in zip(nodes.spec.places.voters, nodes.voters(), strict=True)}
+    return {f"{VOTER}{host}": place for host, place in zip(nodes.spec.hosts.voters, nodes.voters(), strict=True)}
 
 
 def urls(nodes: PatroniNodes) -> Mapping[str, str]:

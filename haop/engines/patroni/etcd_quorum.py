@@ -181,8 +181,7 @@ def force_new_cluster(nodes: PatroniNodes, progress: Progress) -> None:
 
 def await_end_of_lease(nodes: PatroniNodes) -> None:
     """Wait until the lost primary is not the leader any more."""
-    assert nodes.spec.places
-    pace = PACES[nodes.spec.places.pace]
+    pace = PACES[nodes.spec.hosts.pace]
 
     def ended() -> bool:
         with suppress(ConnectionFailed):  # Patroni answers again once it has found etcd

@@ -31,8 +31,7 @@ _SECONDS = 1.0
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     """Members of etcd that do not answer; its alarm; a pause; a leader that is not the primary."""
-    places, tls = nodes.spec.places, nodes.project.tls
-    assert places
+    places, tls = nodes.spec.hosts, nodes.project.tls
     if not (tls / "haop.key").exists():  # nothing was started yet
         return
 
@@ -178,8 +177,7 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
 
 
 def _misplaced(spec: ClusterSpec, name: str, address: str, *, is_leader: bool) -> Finding:
-    assert spec.places
-    places = {node.name: f"{spec.places.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
+    places = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
     differs = f"haop.toml has it at {places[name]}" if name in places else "haop.toml does not have it"
     hint = "if haop.toml is right: haop up; else correct it"
     if is_leader:

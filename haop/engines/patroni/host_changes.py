@@ -113,20 +113,19 @@ class Rearrangement:
     def _require_new_hosts(self) -> None:
         """A mistyped host must not cost the cluster the one that it replaces."""
         nodes, known = self._nodes, deployment.read(self._nodes.project).hosts
-        assert nodes.spec.places
-        for host in (host for host in nodes.spec.places.hosts if known and host not in known):
+        for host in (host for host in nodes.spec.hosts.machines if known and host not in known):
             hint = f"correct {host.name} in haop.toml, or start that machine"
             if (found := nodes.runtime.state(f"{VOTER}{host.name}")).state is State.UNKNOWN:
                 raise Refused(str(found.remark), hint=hint)
-            if host.name not in nodes.spec.places.voters:
+            if host.name not in nodes.spec.hosts.voters:
                 continue
             try:
-                socket.create_connection((host.address, nodes.spec.places.etcd_port), _CONNECT_SECONDS).close()
+                socket.create_connection((host.address, nodes.spec.hosts.etcd_port), _CONNECT_SECONDS).close()
             except ConnectionRefusedError:
                 continue  # a machine is there
             except OSError as error:
                 problem = (
-                    f"port {nodes.spec.places.etcd_port} of {host.address} cannot be reached: {error.strerror or error}"
+                    f"port {nodes.spec.hosts.etcd_port} of {host.address} cannot be reached: {error.strerror or error}"
                 )
                 raise Refused(problem, hint=f"{hint}; or open that port in its firewall") from None
 

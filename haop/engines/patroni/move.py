@@ -159,8 +159,7 @@ def seal(nodes: PatroniNodes) -> None:
     A node that Patroni was just about to promote is demoted within its next loops.
     """
     dynamic_configuration.change(nodes, standby_of(_NOBODY))
-    assert nodes.spec.places
-    sealed_at, loops = SYSTEM_CLOCK.monotonic(), 2 * PACES[nodes.spec.places.pace].loop_wait
+    sealed_at, loops = SYSTEM_CLOCK.monotonic(), 2 * PACES[nodes.spec.hosts.pace].loop_wait
 
     def settled() -> bool:
         observed = nodes.observe()

@@ -48,10 +48,9 @@ def services(
         source: the primary of another cluster that this one begins as a copy of.
         new: whether a node may create a database. Otherwise one without data waits for a primary to clone.
     """
-    assert spec.places
-    voters = {f"{VOTER}{name}": _voter(spec, spec.places.host(name), tls) for name in spec.places.voters}
-    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.places.host(name), secrets, tls) for name in spec.watched_hosts}
-    proxied = spec.places.hosts if spec.endpoint else ()
+    voters = {f"{VOTER}{name}": _voter(spec, spec.hosts.host(name), tls) for name in spec.hosts.voters}
+    watchers = {f"{WATCHER}{name}": _watcher(spec, spec.hosts.host(name), secrets, tls) for name in spec.watched_hosts}
+    proxied = spec.hosts.machines if spec.endpoint else ()
     return {
         **voters,
         **{node.name: _node(spec, node, secrets, tls, source, new=new) for node in spec.nodes},
@@ -61,12 +60,11 @@ def services(
 
 
 def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
-    assert spec.places
-    port, name = spec.places.etcd_port, f"{VOTER}{host.name}"
+    port, name = spec.hosts.etcd_port, f"{VOTER}{host.name}"
     files = {"etcd.yaml": json.dumps(_etcd(spec, host), indent=1), **_certificate(tls, name, host.address)}
     return Service(
         name=name,
-        image=f"{_ETCD}:v{spec.places.etcd_version}",
+        image=f"{_ETCD}:v{spec.hosts.etcd_version}",
         command=("/usr/local/bin/etcd", "--config-file", str(_FILES / "etcd.yaml")),
         secrets={PurePosixPath(path): text for path, text in files.items()},
         port=port,
@@ -77,15 +75,14 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 
 def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     """Its configuration file (etcd's documentation, "Configuration options")."""
-    assert spec.places
-    port = spec.places.etcd_port
+    port = spec.hosts.etcd_port
     certified = {
         "cert-file": str(_FILES / "node.crt"),
         "key-file": str(_FILES / "node.key"),
         "client-cert-auth": True,
         "trusted-ca-file": str(_FILES / "ca.crt"),
     }
-    members = (f"{name}=https://{spec.places.host(name).address}:{port + 1}" for name in spec.places.voters)
+    members = (f"{name}=https://{spec.hosts.host(name).address}:{port + 1}" for name in spec.hosts.voters)
     return {
         "name": host.name,
         "data-dir": "/data/etcd",
@@ -106,9 +103,8 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
 def _node(
     spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None, *, new: bool
 ) -> Service:
-    assert spec.places
-    place = spec.places.host(spec.host_of(node.name))
-    rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, admission.named(spec.places))
+    place = spec.hosts.host(spec.host_of(node.name))
+    rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, admission.named(spec.hosts))
     settings = _patroni(spec, node, place, secrets, rendered["pg_hba.conf"])
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
     if not (new or source):
@@ -134,7 +130,7 @@ def _node(
         stop_signal="SIGTERM",
         stop_grace="2m",
         environment={"PGDATA": layout(spec.postgres).data, **scripts},
-        devices={spec.places.watchdog: WATCHDOG} if spec.places.watchdog else {},
+        devices={spec.hosts.watchdog: WATCHDOG} if spec.hosts.watchdog else {},
     )
 
 
@@ -176,8 +172,7 @@ def _image(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> Service:
-    assert spec.places
-    places, name = spec.places, f"{WATCHER}{host.name}"
+    places, name = spec.hosts, f"{WATCHER}{host.name}"
     settings = {
         "project": spec.name,
         "nodes": [node.name for node in spec.nodes if spec.host_of(node.name) == host.name],
@@ -200,14 +195,13 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
     """The endpoint of a host. Patroni's REST interface says who the primary is."""
-    assert spec.places
     assert spec.endpoint
     name = f"{PROXY}{host.name}"
     own = _certificate(tls, name, host.address)
     servers = [
         {
             "name": node.name,
-            "address": spec.places.host(spec.host_of(node.name)).address,
+            "address": spec.hosts.host(spec.host_of(node.name)).address,
             "port": node.port,
             "rest": https.port_of(node),
         }
@@ -233,7 +227,6 @@ def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 
 def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
     """Its configuration file (Patroni's documentation, "YAML Configuration Settings"); JSON is YAML, too."""
-    assert spec.places
     own = {"certfile": str(_FILES / "node.crt"), "keyfile": str(_FILES / "node.key")}
     locale = [word.removeprefix("--").split("=") for word in rendering.locale(spec.postgres).split()]
     return {
@@ -253,7 +246,7 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secret
         },
         "ctl": {"cacert": str(_FILES / "ca.crt"), **own},
         "etcd3": {
-            "hosts": [f"{spec.places.host(name).address}:{spec.places.etcd_port}" for name in spec.places.voters],
+            "hosts": [f"{spec.hosts.host(name).address}:{spec.hosts.etcd_port}" for name in spec.hosts.voters],
             "protocol": "https",
             "cacert": str(_FILES / "ca.crt"),
             "cert": own["certfile"],
@@ -306,9 +299,8 @@ def _server(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets
 
 def _names_of_endpoint(spec: ClusterSpec) -> list[str]:
     """TLS ends at the servers, so their certificates need each address at which it can be reached."""
-    assert spec.places
     is_public = spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS
-    return [host.address for host in spec.places.hosts] if is_public else []
+    return [host.address for host in spec.hosts.machines] if is_public else []
 
 
 def _certificate(tls: Path, name: str, address: str, names: Sequence[str] = ()) -> dict[str, str]:
@@ -324,8 +316,7 @@ def standby_of(source: Endpoint) -> dict[str, Any]:
 
 def dynamic(spec: ClusterSpec) -> dict[str, Any]:
     """Patroni's dynamic configuration, which lies in etcd and is the same for all nodes."""
-    assert spec.places
-    pace, names = PACES[spec.places.pace], [node.name for node in spec.nodes]
+    pace, names = PACES[spec.hosts.pace], [node.name for node in spec.nodes]
     archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
     return {
         "ttl": pace.ttl,
@@ -341,7 +332,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "primary_stop_timeout": 30,
         # "slots" names all that are needed; Patroni would keep that of a removed node, and its WAL, for half an hour.
         "member_slots_ttl": 0,
-        "slots": {name: {"type": "physical"} for name in (*map(slot_of, (*names, *spec.places.followers)), *archives)},
+        "slots": {name: {"type": "physical"} for name in (*map(slot_of, (*names, *spec.hosts.followers)), *archives)},
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,

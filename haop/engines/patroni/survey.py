@@ -238,8 +238,7 @@ class Stored:
 
     def misplaced(self, spec: ClusterSpec) -> Mapping[str, str]:
         """The members that `haop.toml` does not have, or has elsewhere, each with its address and port."""
-        assert spec.places
-        wanted = {node.name: f"{spec.places.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
+        wanted = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
         found = {name: urlsplit(member.get("conn_url", "")).netloc for name, member in self.members.items()}
         return {name: address for name, address in found.items() if address and address != wanted.get(name)}
 

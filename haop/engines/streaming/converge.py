@@ -21,7 +21,6 @@ from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.primary_conninfo import followed_by
 from haop.project import guard_hold, intent
-from haop.runtimes.base import Partitionable
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -145,9 +144,8 @@ class _Converging:
 
     def mend_networks(self) -> None:
         """Reconnect nodes that an interrupted drill or an operator disconnected from the network."""
-        if isinstance(self.runtime, Partitionable):
-            for name in self.nodes:
-                self.runtime.reconnect(name)
+        for name in self.nodes:
+            self.runtime.reconnect(name)
 
     def start_primary(self, name: str) -> None:
         how = "start" if self.runtime.state(name).state is State.STOPPED else "initialise and start"

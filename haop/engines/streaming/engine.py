@@ -24,8 +24,6 @@ from haop.system.progress import Progress
 class StreamingEngine(Members):
     """Fences and promotes by itself: its runtime owns every process, so it needs no quorum. See `Engine`."""
 
-    promotes_itself = False
-
     def check(self, services: Mapping[str, Service]) -> None:
         """It can make every change."""
 
@@ -33,7 +31,7 @@ class StreamingEngine(Members):
         """None."""
         return ()
 
-    def alone(self, command: str) -> AbstractContextManager[None]:
+    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
         """Nothing: the project's own lock is enough."""
         return nullcontext()
 
@@ -41,7 +39,13 @@ class StreamingEngine(Members):
         """Refuse: the guard fails over."""
         raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
 
-    def converge(self, services: Mapping[str, Service], progress: Progress) -> str:
+    def rearrangement(self) -> None:
+        return None
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        pass
+
+    def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         """Start, clone, rejoin, set up, verify."""
         return str(converge.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
 

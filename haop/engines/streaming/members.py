@@ -30,7 +30,7 @@ from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.primary_conninfo import pointed_at
 from haop.project import Project, Secrets
-from haop.runtimes.base import Data, KeepsData, Runtime, Unattended
+from haop.runtimes.base import Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
@@ -54,7 +54,7 @@ class Members(Nodes):
 
     def __init__(self, project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> None:
         super().__init__(project, secrets, runtime, accounts)
-        assert isinstance(runtime, KeepsData), "streaming replication fences by markers beside the data"
+        assert runtime.data, "streaming replication fences by markers beside the data"
         self.data: Data = runtime.data
         self.promotions = Promotions(project.state / "guard", runtime.data, [node.name for node in project.spec.nodes])
         self._tls = project.tls
@@ -79,7 +79,7 @@ class Members(Nodes):
                 self.secrets,
                 self.places(),
                 self._tls if self.runtime.tls else None,
-                unattended=isinstance(self.runtime, Unattended),
+                unattended=self.spec.deployment.in_containers,
             )
             for node in self.spec.nodes
         }

@@ -10,7 +10,6 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.runtimes.base import Partitionable
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = 60.0
@@ -78,8 +77,7 @@ def _undo_fault(members: Members, name: str) -> None:
         node = members.observe().node(name)
         return isinstance(node, Reachable) or node.service.state is not State.RUNNING
 
-    if isinstance(members.runtime, Partitionable):
-        members.runtime.reconnect(name)
+    members.runtime.reconnect(name)
     members.runtime.resume(name)
     with suppress(DeadlineExceeded):  # it has another problem
         wait_until(answered_or_ended, deadline=_ANSWER_SECONDS, pause=0.05, waiting_for=f"{name} to answer or to end")

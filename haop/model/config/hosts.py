@@ -74,9 +74,9 @@ PACES = {"lan": Pace(20, 5, 5, 0.05), "calm": Pace(30, 5, 10, 0.1)}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostsSpec:
-    """The machines of a cluster, and which of them vote."""
+    """The machines of a cluster, and which of them are members of etcd. Empty, and false, unless runtime = "hosts"."""
 
-    hosts: tuple[HostSpec, ...]
+    machines: tuple[HostSpec, ...]
     voters: tuple[str, ...]  # hosts with a member of etcd
     etcd_port: int = 2379  # the next one is that of its peers
     etcd_version: str = ETCD_VERSION
@@ -87,9 +87,12 @@ class HostsSpec:
     watch: bool = True  # whether a leader whose container has ended is replaced at once
     endpoint: ProxySpec | None = None  # on each host
 
+    def __bool__(self) -> bool:
+        return bool(self.machines)
+
     def host(self, name: str) -> HostSpec:
         """The host of that name."""
-        return next(host for host in self.hosts if host.name == name)
+        return next(host for host in self.machines if host.name == name)
 
     def on(self, host: str) -> dict[str, bool]:
         """The services that a host has beside its nodes, and whether they are wanted there."""
@@ -106,7 +109,9 @@ class HostsSpec:
         Raises:
             SpecError: they cannot vote.
         """
-        return cls(hosts=hosts, voters=_voters((), tuple(host.name for host in hosts)), etcd_port=etcd_port, allow=())
+        return cls(
+            machines=hosts, voters=_voters((), tuple(host.name for host in hosts)), etcd_port=etcd_port, allow=()
+        )
 
     @classmethod
     def from_tables(cls, top: Table) -> Self:
@@ -119,7 +124,7 @@ class HostsSpec:
         hosts = _hosts(top)
         names = tuple(host.name for host in hosts)
         made = cls(
-            hosts=hosts,
+            machines=hosts,
             voters=_voters(etcd.texts("hosts"), names),
             etcd_port=etcd.whole("port", at_least=1024, at_most=65534, default=2379),
             etcd_version=etcd.shaped("version", _VERSION, f"a version such as {ETCD_VERSION}") or ETCD_VERSION,
@@ -133,6 +138,9 @@ class HostsSpec:
         etcd.close()
         patroni.close()
         return made
+
+
+NO_HOSTS = HostsSpec(machines=(), voters=())
 
 
 def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
@@ -263,7 +271,7 @@ def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[
     _check_addresses(places)
     taken = {(host, port): "etcd" for host in places.voters for port in (places.etcd_port, places.etcd_port + 1)}
     for place in (
-        (host.name, port) for host in places.hosts for port in (places.endpoint.ports if places.endpoint else ())
+        (host.name, port) for host in places.machines for port in (places.endpoint.ports if places.endpoint else ())
     ):
         if place in taken:
             raise SpecError("endpoint.port", f"{place[1]} is already the port of etcd on {place[0]}")
@@ -285,13 +293,13 @@ def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[
             taken[str(host), number] = what
 
 
-def check_sidecars(places: HostsSpec | None, sidecars: Iterable[Sidecar], nodes: Iterable[Placed]) -> None:
+def check_sidecars(places: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[Placed]) -> None:
     """Check that the sidecars fit on a host; `places` is None on one machine.
 
     Raises:
         SpecError: there is no such host, or it would need something that Patroni decides.
     """
-    hosts = [host.name for host in places.hosts] if places else []
+    hosts = [host.name for host in places.machines] if places else []
     taken = {node.name for node in nodes}
     for sidecar in sidecars:
         if sidecar.host and not places:
@@ -307,7 +315,7 @@ def check_sidecars(places: HostsSpec | None, sidecars: Iterable[Sidecar], nodes:
 
 def _check_addresses(places: HostsSpec) -> None:
     engines: dict[str, str] = {}
-    for index, host in enumerate(places.hosts):
+    for index, host in enumerate(places.machines):
         if other := engines.get(host.docker):
             raise SpecError(f"hosts[{index}].docker", f"{host.docker} is already the Docker engine of host '{other}'")
         engines[host.docker] = host.name
@@ -317,5 +325,5 @@ def _check_addresses(places: HostsSpec) -> None:
             if ":" in host.address or re.fullmatch(r"[\d.]+", host.address):
                 raise SpecError(f"hosts[{index}].address", f"{host.address} is no IP address") from None
             continue
-        if address.is_unspecified or (address.is_loopback and len(places.hosts) > 1):
+        if address.is_unspecified or (address.is_loopback and len(places.machines) > 1):
             raise SpecError(f"hosts[{index}].address", f"the other hosts cannot reach {host.address}")

@@ -10,10 +10,11 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Self
 
+from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.endpoint import TABLE as ENDPOINT
-from haop.model.config.hosts import PROXY, VOTER, WATCHER, HostsSpec, check_places, check_sidecars
+from haop.model.config.hosts import NO_HOSTS, PROXY, VOTER, WATCHER, HostsSpec, check_places, check_sidecars
 from haop.model.config.parameters import check_limits, check_promise, parameters_from
 from haop.model.config.sections import Compatibility, ComposeSpec, GuardSpec, notifies
 from haop.model.config.sidecar import Sidecar
@@ -112,32 +113,32 @@ class ClusterSpec:
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
     endpoint: ProxySpec | None = None  # on one machine its services are sidecars; over hosts, the engine's
     pages: PagesSpec | None = None  # of the application, which a drill asks for
-    places: HostsSpec | None = None  # of runtime hosts
+    hosts: HostsSpec = NO_HOSTS
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
 
     def host_of(self, service: str) -> str:
         """The host of a service: a node has its own, the sidecars have one together, others are named after it."""
         hosts = {node.name: node.host for node in self.nodes}
-        if self.places and (found := self.sidecars.get(service)):
+        if self.hosts and (found := self.sidecars.get(service)):
             if found.everywhere or (found.settles and found.host):
                 return str(found.host)
             together = (each for each in self.sidecars.values() if not (each.everywhere or each.settles))
             wanted = (sidecar.host for sidecar in together)
-            return next(filter(None, wanted), self.places.hosts[0].name)
+            return next(filter(None, wanted), self.hosts.machines[0].name)
         return hosts.get(service) or service.removeprefix(VOTER).removeprefix(WATCHER).removeprefix(PROXY)
 
     @property
     def voters(self) -> tuple[str, ...]:
         """The services that are members of etcd, those beside nodes first; none on one machine."""
         beside = {node.host for node in self.nodes}
-        names = sorted(self.places.voters, key=lambda name: name not in beside) if self.places else ()
+        names = sorted(self.hosts.voters, key=lambda name: name not in beside)
         return tuple(f"{VOTER}{name}" for name in names)
 
     @property
     def watched_hosts(self) -> tuple[str, ...]:
         """The hosts with a watcher: those of the nodes, and of the services that it measures for `[monitoring]`."""
         measured = sorted({"monitoring", "backup"} & self.sidecars.keys()) if "monitoring" in self.sidecars else []
-        watched = (*(node.name for node in self.nodes), *measured) if self.places and self.places.watch else ()
+        watched = (*(node.name for node in self.nodes), *measured) if self.hosts and self.hosts.watch else ()
         return tuple(dict.fromkeys(map(self.host_of, watched)))
 
     @property
@@ -151,9 +152,8 @@ class ClusterSpec:
         return self.durability is Durability.SYNC or self.zero_loss
 
     @property
-    def in_containers(self) -> bool:
-        """Whether its nodes run in containers."""
-        return self.runtime != "local"
+    def deployment(self) -> Deployment:
+        return DEPLOYMENTS[self.runtime]
 
     @property
     def adopted(self) -> Mapping[str, str]:
@@ -190,7 +190,7 @@ class ClusterSpec:
         runtime = cluster.choice("runtime", RUNTIMES, "local")
         engine = cluster.shaped("engine", _WORD, "the name of an engine") or "streaming"
         _check_engine(engine, runtime)
-        places = HostsSpec.from_tables(top) if runtime == "hosts" else None
+        places = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, places)
         spec = cls(
             name=cluster.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
@@ -202,9 +202,9 @@ class ClusterSpec:
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
             database=database.name("name", SQL_NAME, _SQL_NAME_RULE),
             owner=database.name("owner", SQL_NAME, _SQL_NAME_RULE),
-            require_tls=database.flag("require_tls", default=runtime == "hosts"),
+            require_tls=database.flag("require_tls", default=bool(places)),
             nodes=_nodes(top, places),
-            places=places,
+            hosts=places,
             objectives=Objectives.from_table(top.table("objectives", required=False)),
             drill_every_seconds=drills.duration("every", 0.0),
             parameters=parameters_from(postgres.table("parameters", required=False)),
@@ -235,11 +235,11 @@ def node_image(spec: ClusterSpec) -> str:
     return spec.compose.image or f"postgres:{spec.postgres}"
 
 
-def _nodes(top: Table, places: HostsSpec | None) -> tuple[NodeSpec, ...]:
+def _nodes(top: Table, places: HostsSpec) -> tuple[NodeSpec, ...]:
     tables = top.tables("nodes")
     if not NODES_AT_LEAST <= len(tables) <= NODES_AT_MOST:
         raise SpecError("nodes", f"expected {NODES_AT_LEAST} to {NODES_AT_MOST} [[nodes]] tables, found {len(tables)}")
-    hosts = tuple(host.name for host in places.hosts) if places else ()
+    hosts = tuple(host.name for host in places.machines) if places else ()
     nodes: list[NodeSpec] = []
     for table in tables:
         node = NodeSpec(
@@ -259,7 +259,7 @@ def _nodes(top: Table, places: HostsSpec | None) -> tuple[NodeSpec, ...]:
     return tuple(nodes)
 
 
-def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: HostsSpec | None) -> dict[str, Sidecar]:
+def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: HostsSpec) -> dict[str, Sidecar]:
     """The sidecars in `haop.toml`."""
     found: dict[str, Sidecar] = {}
     for kind in kinds:
@@ -268,7 +268,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: 
         if runtime in kind.runtimes:
             made = kind.from_table(top.table(table, required=False), given=given)
             if made and places and kind.everywhere:
-                found |= {f"{kind.name}-{host.name}": made.on(host.name) for host in places.hosts}
+                found |= {f"{kind.name}-{host.name}": made.on(host.name) for host in places.machines}
             elif made:
                 found[kind.name] = made
         elif given and table not in {PAGES, ENDPOINT}:
@@ -284,16 +284,16 @@ def _endpoint(top: Table, runtime: str) -> ProxySpec | None:
 
 def _check_engine(engine: str, runtime: str) -> None:
     """Check that the engine can run there: over hosts a majority decides, on one machine its owner."""
-    if (engine == "patroni") != (runtime == "hosts"):
+    if (engine == "patroni") == DEPLOYMENTS[runtime].has_guard:
         wanted = '"hosts"' if engine == "patroni" else '"compose" or "local"'
         raise SpecError("cluster.engine", f"{engine!r} needs runtime = {wanted}, not {runtime!r}")
 
 
 def _check_tellers(spec: ClusterSpec) -> None:
     """Check that somebody watches: a guard, or on each host its watcher."""
-    if spec.places and spec.notify:
+    if spec.hosts and spec.notify:
         raise SpecError("notify", "over several hosts [monitoring] sends the messages; write that instead")
-    watches, key = (spec.places.watch, "patroni.watch") if spec.places else (spec.guard.enabled, "guard.enabled")
+    watches, key = (spec.hosts.watch, "patroni.watch") if spec.hosts else (spec.guard.enabled, "guard.enabled")
     for table, given in (("notify", spec.notify), ("monitoring", "monitoring" in spec.sidecars)):
         if given and not watches:
             raise SpecError(table, f"nobody would notice anything: remove it, or set {key} = true")
@@ -301,17 +301,17 @@ def _check_tellers(spec: ClusterSpec) -> None:
 
 def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
     """Check that names and ports are unique, and that the local runtime has no container settings."""
-    if "compose" in document and not spec.in_containers:
+    if "compose" in document and not spec.deployment.in_containers:
         raise SpecError("compose", f'only with runtime = "compose" or "hosts", not {spec.runtime!r}')
-    check_sidecars(spec.places, spec.sidecars.values(), spec.nodes)
-    if spec.places:
+    check_sidecars(spec.hosts, spec.sidecars.values(), spec.nodes)
+    if spec.hosts:
         hosts = ((spec.host_of(name), sidecar) for name, sidecar in spec.sidecars.items())
-        check_places(spec.places, spec.nodes, hosts)
+        check_places(spec.hosts, spec.nodes, hosts)
         if not spec.require_tls:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
-    if spec.runtime != "compose" and spec.adopted:
+    if spec.adopted and spec.deployment is not COMPOSE:
         raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
-    if spec.places:
+    if spec.hosts:
         return
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}
     for name, sidecar in spec.sidecars.items():

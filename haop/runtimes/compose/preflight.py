@@ -183,7 +183,7 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
     if f"PG_MAJOR={spec.postgres}" in containers.image_environment(image):
         return
     # Patroni runs the programs in the folder of the version, and an image may have several; node.sh uses PATH.
-    folder = f"/usr/lib/postgresql/{spec.postgres}/bin:" if spec.places else ""
+    folder = f"/usr/lib/postgresql/{spec.postgres}/bin:" if spec.hosts else ""
     _, output = containers.run_once(image, ["sh", "-c", f'PATH="{folder}$PATH" postgres --version']) or (0, "")
     if (found := re.search(r"\(PostgreSQL\) (\d+)", output)) and int(found[1]) != spec.postgres:
         raise Refused(

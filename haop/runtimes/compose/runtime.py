@@ -13,24 +13,22 @@ from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from haop import features
+from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model import authentication, session
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import STATE, Project
 from haop.runtimes import fence_marker
-from haop.runtimes.base import STOP_SECONDS, Step
+from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose import preflight, scripts
 from haop.runtimes.compose import stack as secret_files
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack, is_node
-
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
@@ -93,8 +91,8 @@ class ContainerNetworks:
         self._containers.connect(name, network, [alias])
 
 
-class ComposeRuntime:
-    """Runs nodes and sidecars as containers. It has every capability in `base` except `Equipped`."""
+class ComposeRuntime(Runtime):
+    """Runs nodes and sidecars as containers."""
 
     def __init__(self, project: Project, identity: str) -> None:
         self.stack = Stack(project, identity)
@@ -300,6 +298,9 @@ class ComposeRuntime:
         """Unfreeze it."""
         if self.state(name).state is State.PAUSED:
             self.stack.containers.unpause(name)
+
+    def containers(self, name: str) -> Containers:
+        return self.stack.containers
 
     def cut(self, name: str, *, clients: bool = True) -> None:
         """Disconnect it from the replication network and the applications' network."""

@@ -40,7 +40,7 @@ def run_apart(
     node: str | None,
     folders: Mapping[str, str],
 ) -> Generator[bytes, None, None]:
-    """In a container of its own, which ends with the generator. See `Repeatable`.
+    """In a container of its own, which ends with the generator. See `Runtime.run_apart`.
 
     Args:
         containers: of the stack.

@@ -32,7 +32,6 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
     Raises:
         HostSilent: no host answers.
     """
-    assert project.spec.places
     lists, own, seen = list[Admitted](), {*guests}, dict[str, set[str]]()
 
     def ask(stack: HostStack) -> None:
@@ -42,13 +41,12 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
         own.update(operator)
 
     on_each(stacks, ask)
-    return admission.merged(lists, {**seen, _operator(project): own}, project.spec.places, _mark(project))
+    return admission.merged(lists, {**seen, _operator(project): own}, project.spec.hosts, _mark(project))
 
 
 def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
     """Write that to the nodes whose hosts answer, and have those that run read it. Arguments as for `wanted`."""
-    places, admitted = project.spec.places, admission.current(wanted(project, stacks, guests), _mark(project))
-    assert places
+    places, admitted = project.spec.hosts, admission.current(wanted(project, stacks, guests), _mark(project))
 
     def write(stack: HostStack) -> None:
         for node in _created(project, stack):

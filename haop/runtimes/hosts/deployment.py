@@ -145,9 +145,8 @@ class Strays:
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         spec = self._project.spec
-        assert spec.places
         hosts = {*self._stacks, *(host.name for host in read(self._project).hosts)}
-        beside = {name: wanted for host in hosts for name, wanted in spec.places.on(host).items()}
+        beside = {name: wanted for host in hosts for name, wanted in spec.hosts.on(host).items()}
         beside |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
         wanted = {*(node.name for node in spec.nodes), *spec.sidecars, *(name for name in beside if beside[name])}
         here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}

@@ -15,10 +15,10 @@ from haop.errors import Degraded, HaopError, HostSilent, Refused
 from haop.model import admission
 from haop.model.config.hosts import EVERY, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
-from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.config.spec import node_image
 from haop.model.service import Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
-from haop.runtimes.base import STOP_SECONDS, Step
+from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
@@ -31,68 +31,15 @@ if TYPE_CHECKING:
 _GRACE_SECONDS = 10
 
 
-class BreakableHosts:
-    """The hosts of a cluster. See `Machines` and `Partitionable`."""
-
-    _spec: ClusterSpec
-    _stacks: Mapping[str, HostStack]
-    _found: dict[str, HostStack]  # what `orphans` has found, and where
-
-    @property
-    def shared(self) -> str | None:
-        """See `Machines`."""
-        if len(self._stacks) == 1:
-            return "all nodes are on one host"
-        return next(filter(None, map(faults.obstacle, self._stacks.values())), None)
-
-    def power_off(self, name: str) -> None:
-        """Cut its host off, and kill the cluster's containers there. Ends by itself after a minute."""
-        faults.begin(self._stack(name), name, cut=faults.EVERYBODY, kill=None)
-
-    def deafen(self, name: str) -> None:
-        """Cut its host off from the other hosts, in one direction. Ends by itself after a minute."""
-        faults.begin(self._stack(name), name, cut=self._peers(name), sends=True)
-
-    def interrupt(self, names: Sequence[str]) -> None:
-        """See `Machines`. On each host a helper with the image of one of its nodes starts them again."""
-        for stack in self._stacks.values():
-            if here := [name for name in names if self._stack(name) is stack]:
-                faults.begin(stack, self._nodes_of(stack)[0], kill=here)
-
-    def mend(self) -> None:
-        """End every fault of a drill, on the hosts that answer; it ends by itself on the others."""
-        on_each(self._stacks, faults.end)
-
-    def cut(self, name: str, *, clients: bool = True) -> None:
-        """Cut its host off from everybody, or only from the other hosts. Ends by itself after a minute."""
-        faults.begin(self._stack(name), name, cut=faults.EVERYBODY if clients else self._peers(name))
-
-    def reconnect(self, name: str) -> None:
-        """End that now, if it is in force."""
-        faults.end(self._stack(name))
-
-    def _peers(self, name: str) -> Sequence[str]:
-        """The addresses of the other hosts."""
-        return [stack.host.address for stack in self._stacks.values() if stack is not self._stack(name)]
-
-    def _nodes_of(self, stack: HostStack) -> Sequence[str]:
-        return [node.name for node in self._spec.nodes if self._stack(node.name) is stack]
-
-    def _stack(self, name: str) -> HostStack:
-        """Where a service is, also one that haop.toml no longer names."""
-        return self._found.get(name) or self._stacks[self._spec.host_of(name)]
-
-
-class HostsRuntime(BreakableHosts):
+class HostsRuntime(Runtime):
     """Containers in the networks of their hosts: clients and peers use the same addresses."""
 
     def __init__(self, project: Project, identity: str) -> None:
         self._project = project
         self._spec = project.spec
-        assert self._spec.places, "the specification has no hosts"
-        self._places = self._spec.places
-        self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.hosts}
-        self._found = {}
+        self._places = self._spec.hosts
+        self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.machines}
+        self._found: dict[str, HostStack] = {}  # what `orphans` has found, and where
         self.strays = Strays(project, identity, self._stacks)
 
     @property
@@ -363,11 +310,11 @@ class HostsRuntime(BreakableHosts):
     def lend(self, place: Endpoint) -> Iterator[Endpoint]:
         """Through ssh: on each host the same port of loopback leads to that server."""
         taken = [node.name for node in self._spec.nodes if node.port == place.port]
-        if taken and any(host.bound == EVERY for host in self._places.hosts):
+        if taken and any(host.bound == EVERY for host in self._places.machines):
             hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
             raise Refused(f"port {place.port} of {taken[0]} is also that of the server to be copied", hint=hint)
         with ExitStack() as opened:
-            for host in self._places.hosts:
+            for host in self._places.machines:
                 opened.enter_context(ssh.lent(host, place))
             yield Endpoint("127.0.0.1", place.port)
 
@@ -388,6 +335,23 @@ class HostsRuntime(BreakableHosts):
     def containers(self, name: str) -> "Containers":
         """Those of the host of that service."""
         return self._stack(name).containers
+
+    def cut(self, name: str, *, clients: bool = True) -> None:
+        self.machines.cut(name, clients=clients)
+
+    def reconnect(self, name: str) -> None:
+        self.machines.reconnect(name)
+
+    @property
+    def machines(self) -> faults.HostFaults:
+        return faults.HostFaults(self._stacks, self._stack, self._nodes_of)
+
+    def _stack(self, name: str) -> HostStack:
+        """Where a service is, also one that haop.toml no longer names."""
+        return self._found.get(name) or self._stacks[self._spec.host_of(name)]
+
+    def _nodes_of(self, stack: HostStack) -> Sequence[str]:
+        return [node.name for node in self._spec.nodes if self._stack(node.name) is stack]
 
     def _by_host(self, services: Mapping[str, Service]) -> Mapping[str, Mapping[str, Service]]:
         return {

@@ -49,8 +49,7 @@ class HostStack:
     def __init__(self, project: Project, identity: str | None, host: HostSpec) -> None:
         self._project = project
         self._identity = identity
-        assert project.spec.places, "the specification has no hosts"
-        self._places = project.spec.places
+        self._places = project.spec.hosts
         self.host = host
         self._silent: HostSilent | None = None
         self._silent_at = 0.0
@@ -72,7 +71,7 @@ class HostStack:
     @cached_property
     def sources(self) -> tuple[set[str], set[str]]:
         """See `sources.seen_by`."""
-        return ssh.seen_by(self.host, [host.address for host in self._places.hosts if host != self.host])
+        return ssh.seen_by(self.host, [host.address for host in self._places.machines if host != self.host])
 
     def _connect(self) -> Any:
         """A Docker client, unless that was in vain a moment ago: a dead host costs its deadline only once."""

@@ -20,7 +20,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.runtimes import fence_marker
-from haop.runtimes.base import RESTORED, STOP_SECONDS, Step
+from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import exits, logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
 from haop.system import pids
@@ -34,7 +34,7 @@ _SCRIPT_SECONDS = 7 * 24 * 3600.0  # of a large backup
 _VERSION = PurePosixPath("PG_VERSION")
 
 
-class LocalRuntime:
+class LocalRuntime(Runtime):
     """Runs nodes as processes. Their network cannot be disconnected."""
 
     def __init__(self, spec: ClusterSpec, state: Path, stack: Path) -> None:
