@@ -13,7 +13,7 @@ from benchmarks.pooler import await_ready, kill
 from benchmarks.timing import HAOP, RUNS, ratio, succeeds
 from haop.cluster import Cluster
 from haop.connect import dsn
-from haop.endpoint.addresses import address
+from haop.endpoint.config import address
 from haop.model.service import Endpoint
 from haop.project import load
 from tests import support

@@ -7,7 +7,7 @@ from pathlib import Path
 from benchmarks.peer_patroni import patroni_cluster, same_python
 from benchmarks.timing import HAOP, in_turn, ratio, succeeds, wall
 from haop.postgres.binaries import installations
-from haop.postgres.errors import CONNECT_SECONDS
+from haop.postgres.connection import CONNECT_SECONDS
 from tests import support
 
 

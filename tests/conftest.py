@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.errors import HaopError
-from haop.system.timings import TIME_SCALE
+from haop.system.clock import TIME_SCALE
 from tests import support
 from tests.tiers.groups import group
 from tests.tiers.versions import NEWEST, OLDEST

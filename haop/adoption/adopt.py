@@ -12,8 +12,7 @@ from shlex import quote
 
 from haop.adoption import container, override, plan, record
 from haop.adoption.container import Foreign, foreign
-from haop.adoption.record import Record
-from haop.adoption.types import Adoption, OldContainer
+from haop.adoption.record import Adoption, OldContainer, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
@@ -21,7 +20,7 @@ from haop.model.config.spec import node_image
 from haop.operations import render, status, up
 from haop.operations.init import write_project
 from haop.postgres import roles as scram
-from haop.postgres.queries import query
+from haop.postgres.connection import query
 from haop.project import guard_hold, load, locks
 from haop.project.audit import audited
 from haop.runtimes.compose.preflight import check_settings

@@ -11,13 +11,12 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.types import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
+from haop.adoption.record import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
 from haop.docker.containers import GUEST, IDENTITY
-from haop.docker.engine import connect, translated
-from haop.docker.execution import run_inside
+from haop.docker.engine import connect, run_inside, translated
 from haop.docker.volumes import users
 from haop.errors import HaopError, Refused
-from haop.model import session
+from haop.model import settings as session
 from haop.system.programs import run
 
 _SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import container
-from haop.adoption.types import OldContainer, OldServer, Override, Taken
+from haop.adoption.record import OldContainer, OldServer, Override, Taken
 from haop.errors import HaopError
 from haop.project import STATE, rendering
 from haop.system import state_file

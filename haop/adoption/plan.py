@@ -9,14 +9,13 @@ from urllib.parse import unquote
 
 from haop.adoption import container, override, problems, record, rules
 from haop.adoption.container import foreign
-from haop.adoption.record import Record
-from haop.adoption.types import Adoption, OldContainer, OldServer, Remark, applicable
+from haop.adoption.record import Adoption, OldContainer, OldServer, Record, Remark, applicable
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, Refused
 from haop.operations.init import check, free_ports, name_from
 from haop.postgres import roles
-from haop.postgres.queries import query
+from haop.postgres.connection import query
 from haop.project import CONFIG, rendering
 from haop.runtimes.local.processes import port_holder
 

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Collection
 from pathlib import PurePosixPath
 
-from haop.adoption.types import OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
+from haop.adoption.record import OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
 from haop.model.config.spec import POSTGRES_VERSIONS, SQL_NAME
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.

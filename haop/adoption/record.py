@@ -1,17 +1,230 @@
-"""`.haop/adopt.json`: how far an adoption, or its undoing, has come; the same command resumes from there."""
+"""The facts and the plan of an adoption, and `.haop/adopt.json`, from which an interrupted one resumes."""
 
 import json
 import re
-from dataclasses import asdict, dataclass, replace
-from pathlib import Path
-from typing import Self
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path, PurePosixPath
+from typing import Any, Self
 
-from haop.adoption.types import Account, Adoption, ComposeProject, Override, Taken
 from haop.errors import Refused
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
 from haop.project import STATE
 from haop.system import state_file
 
 _NAME = "adopt.json"
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A volume (its name) or a host folder (its path), and its mount point in the container."""
+
+    source: str
+    at: str
+    anonymous: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ComposeProject:
+    """The application's Compose project, as its container was started."""
+
+    name: str
+    folder: str
+    files: Sequence[str]
+    env_files: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OldContainer:
+    """The container that runs the existing database."""
+
+    id: str
+    name: str
+    image: str  # by digest, if it came from a registry
+    service: str | None  # the Compose service
+    stack: str | None  # the Compose project
+    project: ComposeProject | None = None
+    running: bool
+    restart: str
+    removed_when_stopped: bool
+    ours: bool
+    user: str
+    environment: Mapping[str, str] = field(repr=False)
+    password: str = field(repr=False, default="")  # with which the database was initialised
+    variables: tuple[str, ...] = field(repr=False, default=())  # values in the containers of its Compose project
+    mounts: tuple[Mount, ...] = ()
+    published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
+    is_public: bool = False  # a port is published beyond loopback
+    host_network: bool = False
+    limits: str = ""
+    neighbours: tuple[str, ...] = ()  # running containers on its networks
+    dumpers: tuple[str, ...] = ()  # those of them that seem to make backups
+    sharers: tuple[str, ...] = ()  # other running containers that use its volume
+
+    @property
+    def login(self) -> str:
+        """The superuser that the image created."""
+        return self.environment.get("POSTGRES_USER") or "postgres"
+
+
+@dataclass(frozen=True, slots=True)
+class OldRole:
+    """A role and its stored password."""
+
+    name: str
+    login: bool
+    superuser: bool
+    verifier: str | None = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class OldDatabase:
+    """One database."""
+
+    name: str
+    owner: str
+    sorts_alike: bool  # its collation version is the one of the image
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OldServer:
+    """What the server reports: the columns of adopt.sql, and facts about its disk."""
+
+    major: int
+    data: str
+    port: int
+    in_recovery: bool
+    checksums: bool
+    tls: bool
+    bytes: int
+    databases: tuple[OldDatabase, ...]
+    roles: tuple[OldRole, ...]
+    tablespaces: tuple[str, ...]
+    slots: tuple[str, ...]
+    receivers: int
+    settings: Mapping[str, str]
+    rules: tuple[str, ...]
+    lax: bool  # pg_hba.conf lets clients of other machines in without a password, or with MD5
+    restricts: bool = False  # it admits other machines only as some roles, to some databases, or with TLS
+    hba_file: str = ""
+    trusting: tuple[tuple[int, str], ...] = ()  # its lines that ask other machines for no password: number, text
+    sources: tuple[str, ...] = ()  # the addresses that its lines for other machines admit
+    links: tuple[str, ...] = ()  # symbolic links in the data directory
+    free_bytes: int = 0  # on the disk for the standbys' volumes
+
+    @classmethod
+    def from_rows(cls, row: Mapping[str, Any], links: Sequence[str], free_bytes: int) -> Self:
+        """From the result of adopt.sql."""
+        parts = {
+            "databases": tuple(OldDatabase(**database) for database in row["databases"]),
+            "roles": tuple(OldRole(**role) for role in row["roles"]),
+            "trusting": tuple(map(tuple, row["trusting"])),
+        } | {name: tuple(row[name]) for name in ("tablespaces", "slots", "rules", "sources")}
+        return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
+
+    def role(self, name: str) -> OldRole | None:
+        """The role of that name."""
+        return next((role for role in self.roles if role.name == name), None)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of all databases."""
+        return tuple(database.name for database in self.databases)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Taken:
+    """The adopted volume, and the data directory in it before and after."""
+
+    volume: str
+    mount: str
+    before: str  # relative to the volume's root; "." for the root itself
+    after: str
+
+    @classmethod
+    def of(cls, mounts: Sequence[Mount], data: str, major: int) -> Self | None:
+        """The volume with the data directory; None if it is only in the container itself."""
+        inside = [m for m in mounts if PurePosixPath(data).is_relative_to(m.at)]
+        if not inside:
+            return None
+        nearest = max(inside, key=lambda m: len(m.at))
+        new = layout(major, adopted=True)
+        return cls(
+            volume=nearest.source,
+            mount=nearest.at,
+            before=str(PurePosixPath(data).relative_to(nearest.at)),
+            after=str(PurePosixPath(new.data).relative_to(new.mount)),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Remark:
+    """Something to know before an adoption, or a reason to refuse it."""
+
+    code: str
+    message: str
+    hint: str | None = None
+
+
+def applicable(*checks: tuple[bool, str, str, str | None]) -> list[Remark]:
+    """The remarks that apply, of: whether it applies, code, message, hint."""
+    return [Remark(code=code, message=message, hint=hint) for applies, code, message, hint in checks if applies]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Account:
+    """A role whose password is set to one of `.env`; created as a superuser if it is missing."""
+
+    name: str
+    made: bool
+    password_key: str  # its key in .env
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Override:
+    """The lines that make the endpoint a service of the application's Compose project, and their file."""
+
+    project: ComposeProject  # with that file among its own
+    service: str
+    file: str
+    copy: str | None  # of a file of the user, to which the lines are appended; None: the file is new
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Adoption:
+    """The plan of an adoption."""
+
+    container: OldContainer
+    taken: Taken
+    spec: ClusterSpec
+    environment: Mapping[str, str] = field(repr=False)  # values for .env that are not random
+    accounts: tuple[Account, ...]
+    remarks: tuple[Remark, ...]
+    override: Override | None = None  # of an adoption in place
+
+    @property
+    def undo(self) -> tuple[str, ...]:
+        """Commands that start the old container again, while the adopted node is the primary."""
+        if self.override:
+            return ("haop adopt --undo",)
+        old, after, before = self.container, self.taken.after, self.taken.before
+        conf = f"{after}.adopted.conf"
+        back = f"cp {conf} {after}/postgresql.auto.conf && rm -f {conf} {after}.lock && "
+        if before == ".":
+            back += f"mv {after}/* . && rmdir {after} && rm {NOTE}"
+        else:
+            back += f"rm {before}/{NOTE} && rmdir {before} && mv {after} {before}"
+        slots = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+        return (
+            f"docker run --rm --entrypoint sh -v {self.taken.volume}:/volume -w /volume {old.image} -ec '{back}'",
+            f"docker update --restart={old.restart} {old.name} && docker start {old.name}",
+            f'docker exec --user postgres {old.name} psql -U {old.login} -d template1 -c "{slots}"',
+        )
+
+
+NOTE = "MOVED-BY-HAOP.txt"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

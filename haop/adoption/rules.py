@@ -6,10 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
-from haop.adoption.types import Account, Adoption, OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
+from haop.adoption.record import Account, Adoption, OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
-from haop.model.config.parameters import OWN_PARAMETERS
-from haop.model.config.sections import ComposeSpec
+from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import SQL_NAME, ClusterSpec, NodeSpec
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.

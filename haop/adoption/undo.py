@@ -7,14 +7,13 @@ from pathlib import Path
 
 from haop.adoption import container, override
 from haop.adoption.container import Foreign, foreign
-from haop.adoption.record import Record
-from haop.adoption.types import OldContainer, OldServer, Taken
+from haop.adoption.record import OldContainer, OldServer, Record, Taken
 from haop.cluster import Cluster
 from haop.engines.base import ignored
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
-from haop.postgres.queries import query
+from haop.postgres.connection import query
 from haop.postgres.roles import READER
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK

@@ -7,8 +7,7 @@ from dataclasses import replace
 from haop.backup import choice, repository
 from haop.backup.choice import Stretch
 from haop.backup.config import Archive, Offsite
-from haop.backup.lineage import Line
-from haop.backup.repository import Backup, Health, History, Repository
+from haop.backup.repository import Backup, Health, History, Line, Repository
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary

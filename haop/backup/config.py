@@ -12,7 +12,7 @@ from haop.model.config.sections import IMAGE
 from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.table import SpecError, Table, minutes_or_months
 from haop.model.service import Service, Volume
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 
 _FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
 _HOST = re.compile(r"[a-z][a-z0-9-]*")

@@ -6,12 +6,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from haop.backup import choice, folder, lineage, repository
+from haop.backup import choice, folder, repository
 from haop.backup.choice import Target
 from haop.backup.config import Archive, Offsite
-from haop.backup.lineage import Line
 from haop.backup.recovery import Recovery
-from haop.backup.repository import Backup, History, Repository, local_time
+from haop.backup.repository import Backup, History, Line, Repository, local_time
 from haop.backup.restore import home, require_hosts, restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.cluster import Cluster
@@ -73,7 +72,7 @@ class Origin:
             if others := [str(each) for each in found if each.name != line.name]:
                 error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
             raise
-        if line.born and request.line is None and len(lineage.living(found)) == 1:
+        if line.born and request.line is None and len(repository.living(found)) == 1:
             made.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
         return made
 
@@ -89,7 +88,7 @@ class Origin:
 
     def _local_lines(self) -> Sequence[Line]:
         own = self._service.read(alone=True)
-        found = [Line(name=lineage.ORIGINAL, repository=own)]
+        found = [Line(name=repository.ORIGINAL_LINE, repository=own)]
         for writer in own.health.displaced:
             other = self._service.displaced(writer).read(alone=True)
             found.append(Line(name=writer, repository=other, born=other.restores[-1].at if other.restores else None))
@@ -104,13 +103,13 @@ class Origin:
             line = next((each for each in found if each.name == request.line), None)
             if line is None:
                 raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
-        elif len(possible := lineage.living(found) if self._store else found) > 1:
+        elif len(possible := repository.living(found) if self._store else found) > 1:
             with self._progress.step("read the last commit of each line"):
                 possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
             line = request.ask(possible)
         else:
             (line,) = possible
-        if not self._store and line.name != lineage.ORIGINAL:
+        if not self._store and line.name != repository.ORIGINAL_LINE:
             hint = (
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
                 "running, and repeat the command there without --line"
@@ -124,7 +123,7 @@ class Origin:
         service = self._service
         if self._store:
             self._store.fetch(line, content.name(content.highest, first))
-        elif line.name != lineage.ORIGINAL:
+        elif line.name != repository.ORIGINAL_LINE:
             service = service.displaced(line.name)
         return _last_commit(service, content, history, first)
 

@@ -6,11 +6,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Self
 
-from haop.backup import lineage, repository
+from haop.backup import repository
 from haop.backup.choice import Scan
 from haop.backup.config import Archive, Offsite
-from haop.backup.lineage import Line
-from haop.backup.repository import Repository
+from haop.backup.repository import Line, Repository
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import Service, State
@@ -146,7 +145,7 @@ class OffsiteStore:
         Raises:
             HaopError: the store cannot be read.
         """
-        return lineage.parse(self._run("list").splitlines())
+        return repository.parse_lines(self._run("list").splitlines())
 
     def fetch(self, line: Line, segment: str, backups: Sequence[str] = ()) -> None:
         """Copy backups and the WAL from a segment on into the repository, which loses what it has of another line."""

@@ -13,9 +13,7 @@ from haop.backup.table_manifest import RELATIONS, Item, Manifest, Printed
 from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres import roles as scram
-from haop.postgres.connection import BoundedConnection, Login, connected
-from haop.postgres.errors import reason
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
 
 _ROLE_SECONDS = 600.0  # to hand over or drop thousands of tables
 

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from haop.errors import HaopError
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, query
 
 RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 

@@ -12,9 +12,9 @@ from haop.backup.table_import import Loader
 from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Names, Printed
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model import session
+from haop.model import settings
 from haop.model.service import Endpoint
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 from haop.postgres.connection import Login, connected
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -202,7 +202,7 @@ def execute(cluster: Cluster, recovery: Recovery, wish: Wish, progress: Progress
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     place, admin = destination(cluster, wish), replace(cluster.accounts.admin, database=wish.database)
-    application = replace(cluster.accounts.application, session=session.own(cluster.project.spec.postgres))
+    application = replace(cluster.accounts.application, session=settings.own(cluster.project.spec.postgres))
     with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
         as_application = wish.database == application.database and not table_import.roles(link).get(application.user)
         asked = [*wish.tables, *((schema, None) for schema in wish.schemas)]

@@ -25,9 +25,7 @@ from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, Login, open_connection
-from haop.postgres.errors import ANSWER_SECONDS, reason
-from haop.postgres.queries import query
+from haop.postgres.connection import ANSWER_SECONDS, BoundedConnection, Login, open_connection, query, reason
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import wait_until
 

@@ -13,9 +13,7 @@ from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.diagnosis import Rule
 from haop.model.service import Endpoint
 from haop.postgres import examine, replication
-from haop.postgres.connection import BoundedConnection, Login, connected
-from haop.postgres.errors import reason
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
 from haop.system.waiting import wait_until
 
 READ_ONLY = "25006"  # read_only_sql_transaction

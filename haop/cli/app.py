@@ -14,11 +14,10 @@ from haop.cli import terminal
 from haop.cli.commands import (
     adopt,
     backup,
-    check,
     cluster,
     connect,
     demo,
-    doctor,
+    diagnostics,
     guard,
     logs,
     monitoring,
@@ -102,7 +101,7 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, check, doctor, monitoring, roles, move, logs, connect, restore, demo):
+for group in (setup, adopt, cluster, diagnostics, diagnostics, monitoring, roles, move, logs, connect, restore, demo):
     group.register(app)
 app.add_typer(backup.app, name="backup")
 app.add_typer(drill.app, name="drill")

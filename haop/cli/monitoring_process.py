@@ -11,7 +11,7 @@ from haop import project
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.monitoring import notifications, server
-from haop.system.timings import scaled
+from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
 _AGAIN_SECONDS = 30.0

@@ -10,7 +10,7 @@ from haop.engines.base import Engine
 from haop.engines.streaming.engine import StreamingEngine
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
-from haop.model.config.parameters import max_connections
+from haop.model.config.sections import max_connections
 from haop.model.config.sidecar import Surroundings
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest

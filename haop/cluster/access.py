@@ -6,8 +6,7 @@ from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
-from haop.postgres.connection import BoundedConnection, connected
-from haop.postgres.errors import Unanswered
+from haop.postgres.connection import BoundedConnection, Unanswered, connected
 from haop.postgres.roles import READER
 
 # Findings that mean an outage for the application; and all errors of this module.

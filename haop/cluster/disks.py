@@ -13,7 +13,7 @@ from haop.model.diagnosis import Gap, PlaceSeen
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import examine
-from haop.postgres.errors import DISK_FULL
+from haop.postgres.connection import DISK_FULL
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.connect.formats import CONNECT_SECONDS, Target, libpq
-from haop.endpoint import addresses
+from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.service import Endpoint
@@ -47,9 +47,9 @@ def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_passwo
     direct = target(cluster, read=read, network=network, show_password=show_password)
     return replace(
         direct,
-        hosts=(addresses.address(cluster.project.spec, read=read, network=network),),
+        hosts=(config.address(cluster.project.spec, read=read, network=network),),
         route="endpoint",
-        connect_seconds=addresses.WAIT_SECONDS + CONNECT_SECONDS,
+        connect_seconds=config.WAIT_SECONDS + CONNECT_SECONDS,
     )
 
 
@@ -94,8 +94,8 @@ def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
 def offered(cluster: Cluster) -> Iterator[Target]:
     """What `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
     spec = cluster.project.spec
-    if spec.endpoint and (addresses.is_published(spec) or spec.deployment.has_service_network):
-        yield through_endpoint(cluster, read=False, network=not addresses.is_published(spec), show_password=False)
+    if spec.endpoint and (config.is_published(spec) or spec.deployment.has_service_network):
+        yield through_endpoint(cluster, read=False, network=not config.is_published(spec), show_password=False)
     try:
         yield through_pooler(cluster, read=False, network=False, show_password=False)
     except Refused:

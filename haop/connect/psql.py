@@ -11,7 +11,7 @@ from enum import StrEnum
 from haop.check import queries
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.model import authentication, session
+from haop.model import authentication, settings
 from haop.model.status import no_primary_error
 from haop.system.programs import hand_over
 
@@ -91,7 +91,7 @@ def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, st
     """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
     public = cluster.project.spec.compatibility.psql_superuser
-    user = session.SUPERUSER if superuser else cluster.project.spec.owner
+    user = settings.SUPERUSER if superuser else cluster.project.spec.owner
     return {
         "PGHOST": endpoint.host,
         "PGPORT": str(endpoint.port),
@@ -99,7 +99,7 @@ def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, st
         "PGDATABASE": cluster.project.spec.database,
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": session.options(session.interactive(superuser=superuser, public=public)),
+        "PGOPTIONS": settings.options(settings.interactive(superuser=superuser, public=public)),
         **(authentication.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **authentication.variables(None)}),
     }
 
@@ -111,7 +111,7 @@ def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
     folder = next((place for place in places if place and os.access(place, os.W_OK | os.X_OK)), None)
     spec, secrets = cluster.project.spec, cluster.secrets
     accounts = {spec.owner: secrets.database_password}
-    accounts |= {session.SUPERUSER: secrets.postgres_password} if superuser else {}
+    accounts |= {settings.SUPERUSER: secrets.postgres_password} if superuser else {}
     with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
         for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):
             for user, password in accounts.items():

@@ -17,7 +17,7 @@ from psycopg.rows import TupleRow
 
 from haop.django.outages import ConnectionDenied, ConnectionLost, WrongRole
 from haop.django.routes import ROUTES, Route, has_wrong_role, host_and_port
-from haop.model.startup import LONGEST, FirstWord, first_word, request
+from haop.model.authentication import LONGEST, FirstWord, first_word, request
 from haop.model.status import NoAnswer
 
 T = TypeVar("T")

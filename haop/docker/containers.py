@@ -14,8 +14,7 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 
 from haop.docker import kernel
-from haop.docker.engine import connect, settled, translated
-from haop.docker.execution import run_inside
+from haop.docker.engine import connect, run_inside, settled, translated
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused

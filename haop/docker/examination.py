@@ -7,11 +7,10 @@ from typing import Any
 
 from haop.docker import kernel
 from haop.docker.containers import Containers
-from haop.docker.engine import translated
-from haop.docker.execution import run_inside
+from haop.docker.engine import run_inside, translated
 from haop.errors import HaopError
 from haop.model.diagnosis import ContainerSeen, MountSeen, OutlookSeen, PlaceSeen
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 # The data directory: file system, free kB, mode, owner.
 _DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'

@@ -16,8 +16,7 @@ import docker
 from docker.errors import NotFound
 from urllib3.exceptions import HTTPError
 
-from haop.docker.engine import translated
-from haop.docker.execution import run_inside
+from haop.docker.engine import run_inside, translated
 from haop.docker.host_volume import HostVolume, OutOfReachError
 from haop.errors import HaopError
 from haop.system import files

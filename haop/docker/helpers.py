@@ -8,8 +8,7 @@ from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 
 from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import translated
-from haop.docker.execution import chunks
+from haop.docker.engine import chunks, translated
 from haop.errors import HaopError, Refused
 from haop.model.config.hosts import SOCKET
 from haop.system.waiting import wait_until

@@ -10,18 +10,16 @@ from datetime import datetime
 
 from haop.cluster import Cluster
 from haop.drills import queries
-from haop.drills.verdict import Result
+from haop.drills.measure import Result
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, NoPrimary, Refused
-from haop.model.config.parameters import max_connections
-from haop.model.config.sections import ADDRESSES
+from haop.model.config.sections import ADDRESSES, max_connections
 from haop.model.config.spec import Durability
 from haop.model.config.table import nearest
 from haop.monitoring import prometheus
 from haop.monitoring.config import Monitoring
 from haop.operations import status
 from haop.pooler.config import Pooler
-from haop.postgres.connection import connected, opened
-from haop.postgres.errors import Unanswered
+from haop.postgres.connection import Unanswered, connected, opened
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK

@@ -5,11 +5,10 @@ from operator import itemgetter
 from xml.etree import ElementTree as ET
 
 from haop.drills import summary
-from haop.drills.ledger import Ledger, Outcome
+from haop.drills.ledger import Ledger, Outcome, lists_of
+from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.drills.series import Suite
-from haop.drills.transactions import lists_of
-from haop.drills.verdict import Result
 from haop.model.text import one_line, shortened
 
 _KINDS = {Result.MISSED: "failure", Result.INCONCLUSIVE: "error"}

@@ -10,11 +10,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from haop.drills.ledger import Restoration
-from haop.drills.measure import ClientFigures, Measurement
+from haop.drills.ledger import Effects, Restoration
+from haop.drills.measure import ClientFigures, Measurement, Result, Verdict
 from haop.drills.report import SCHEMA, Application, Event, Expected, Report
-from haop.drills.transactions import Effects
-from haop.drills.verdict import Result, Verdict
 from haop.drills.workload import Occasion
 from haop.errors import HaopError, Refused
 from haop.model.config.table import nearest

@@ -11,10 +11,10 @@ from haop.drills.catalogue import drills
 from haop.drills.catalogue.base import Drill
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger, Log
+from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.drills.series import Suite
 from haop.drills.summary import AnomalousRow, remarkable
-from haop.drills.verdict import Result
 from haop.model.text import shortened
 from haop.project import Project, rendering
 

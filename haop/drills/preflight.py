@@ -14,8 +14,7 @@ from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import PACES, Pace
 from haop.model.service import Endpoint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.postgres.connection import Login, connected
-from haop.postgres.queries import query
+from haop.postgres.connection import Login, connected, query
 from haop.project import Project
 
 _LONGEST_TRANSACTION_SECONDS = 60.0

@@ -20,9 +20,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.model.status import FULL
 from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, Login, connected, opened
-from haop.postgres.errors import Unanswered
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, opened, query
 
 # All return the name of the server that answers, and those that write the WAL position. The application's role may have
 # functions and operators of the same names.

@@ -14,9 +14,8 @@ from haop.cluster import Cluster
 from haop.drills import ledger as ledger_file
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Page
-from haop.drills.measure import Measurement, acknowledged_per_bucket, measure
+from haop.drills.measure import Measurement, Verdict, acknowledged_per_bucket, judge, measure
 from haop.drills.stage import Stage
-from haop.drills.verdict import Verdict, judge
 from haop.drills.workload import DrillOptions, Occasion, Route
 from haop.model.config.drills import Objectives
 from haop.model.server import Server, version

@@ -12,12 +12,12 @@ from haop.cluster import Cluster, access
 from haop.drills import feature, history, preflight, queries, workload
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Source
+from haop.drills.measure import ENOUGH_WRITES
 from haop.drills.page import page_of, run_page
 from haop.drills.preflight import expected
 from haop.drills.report import Expected, Report, compile_report
 from haop.drills.series import Series, Suite
 from haop.drills.stage import OutageTooLong, Stage
-from haop.drills.verdict import ENOUGH_WRITES
 from haop.drills.web_clients import Pages
 from haop.drills.workload import DEFAULT_LOAD, DrillOptions, Workload
 from haop.engines.base import SETTLED_SECONDS
@@ -28,10 +28,9 @@ from haop.operations import status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.system import state_file
-from haop.system.clock import SYSTEM_CLOCK
+from haop.system.clock import SYSTEM_CLOCK, scaled
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
-from haop.system.timings import scaled
 from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from haop.drills.measure import Result
 from haop.drills.report import Report
-from haop.drills.verdict import Result
 
 SCHEMA, SUITE_SCHEMA = "haop.drill.repeat/1", "haop.drill.suite/1"
 FIGURES = ("write_recovery_seconds", "read_recovery_seconds", "redundancy_seconds")

@@ -5,10 +5,9 @@ from itertools import chain
 from typing import NamedTuple
 
 from haop.drills.ledger import Ledger, Operation
-from haop.drills.measure import ClientFigures, Measurement
+from haop.drills.measure import ClientFigures, Measurement, Result
 from haop.drills.report import Application, Promoter, Report
 from haop.drills.series import FIGURES, Series, Spread, spread
-from haop.drills.verdict import Result
 from haop.model.lsn import Lsn
 from haop.model.text import seconds, size
 from haop.operations import salvage

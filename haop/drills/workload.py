@@ -17,14 +17,14 @@ from typing import Any
 import psycopg
 
 from haop.cluster import Cluster
-from haop.drills import queries, transactions
+from haop.drills import ledger as transactions
+from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, open_connection
-from haop.postgres.errors import reason
+from haop.postgres.connection import BoundedConnection, Login, open_connection, reason
 from haop.project import actor
 from haop.system import waiting
 
@@ -138,7 +138,7 @@ class Workload:
         made = partial(Log, step=last)
         rows = [made(f"writer {number}", first=number, pace=load.pace) for number in range(1, load.writers + 1)]
         ledger.transaction_writers = [
-            made(f"writer {number} (transactions)", first=number, pace=transactions.PACE_SECONDS)
+            made(f"writer {number} (transactions)", first=number, pace=transactions.TRANSACTION_PACE_SECONDS)
             for number in range(load.writers + 1, last)
         ]
         ledger.writers = [*rows, *ledger.transaction_writers]

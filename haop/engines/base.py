@@ -8,9 +8,9 @@ from typing import Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
-from haop.model.restarts import Restarts
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
+from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 

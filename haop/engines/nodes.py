@@ -15,8 +15,7 @@ from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
 from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Sessions, connected
-from haop.postgres.errors import Unanswered
+from haop.postgres.connection import BoundedConnection, Sessions, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK

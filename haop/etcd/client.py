@@ -26,6 +26,8 @@ _OMITTED = {"caller", "logger", "stacktrace"}  # places in etcd's source
 
 _WORK_SECONDS = 300.0  # to compact or to rewrite a file of etcd's quota, 2 GB
 
+_WRITE_SECONDS = 1.0  # a command waits for it, and does not need it
+
 
 def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
     """The order in which to ask them: a host that is off costs a timeout for each request."""
@@ -227,3 +229,45 @@ def _ask(member: Endpoint, tls: Path, what: str, document: Mapping[str, Any]) ->
     if not answer.accepted or not isinstance(answer.body, dict):
         raise ConnectionFailed(f"etcd on {member}: {answer.body}")
     return answer.body
+
+
+def add(members: Sequence[Endpoint], tls: Path, folder: str, documents: Mapping[str, Any], oldest: str) -> None:
+    """Write documents by their names, and delete those whose names sort before `oldest`.
+
+    Raises:
+        ConnectionFailed: no member accepts that.
+    """
+    puts = [
+        {"request_put": {"key": _coded_entry(folder + name), "value": _coded_entry(json.dumps(document))}}
+        for name, document in documents.items()
+        if name >= oldest
+    ]
+    delete = {"request_delete_range": {"key": _coded_entry(folder), "range_end": _coded_entry(folder + oldest)}}
+    _transact(members, tls, {"success": [delete, *puts]}, _WRITE_SECONDS)
+
+
+def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list[list[bytes]]:
+    """For each prefix, the values of the keys that have it; also from a member without a majority.
+
+    Raises:
+        ConnectionFailed: no member answers.
+    """
+    ranges = [
+        {"request_range": {"key": _coded_entry(prefix), "range_end": _coded_entry(f"{prefix}~"), "serializable": True}}
+        for prefix in prefixes
+    ]
+    answers = _transact(members, tls, {"success": ranges}, https.SECONDS)["responses"]
+    return [[b64decode(each.get("value", "")) for each in one["response_range"].get("kvs", ())] for one in answers]
+
+
+def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
+    for member in silent_last(members):
+        with suppress(ConnectionFailed):
+            answer = https.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
+            if answer.accepted:
+                return answer.body
+    raise ConnectionFailed("no member of etcd answers")
+
+
+def _coded_entry(text: str) -> str:
+    return b64encode(text.encode()).decode()

@@ -26,7 +26,7 @@ from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.system.timings import scaled
+from haop.system.clock import scaled
 
 MISSES = 3
 HANG_SECONDS = 1.6

@@ -10,7 +10,7 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Exit, State
 from haop.model.status import NoAnswer
-from haop.system.timings import scaled
+from haop.system.clock import scaled
 
 STALL_SECONDS = 0.55  # a guard that woke up so late was suspended itself: its missed probes prove nothing
 CRASH_LOOP_SECONDS = 60.0

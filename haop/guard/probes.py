@@ -25,9 +25,7 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.model.status import NoAnswer
-from haop.postgres.connection import BoundedConnection, Login, opened
-from haop.postgres.errors import Unanswered, ended, failed
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, ended, failed, opened, query
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

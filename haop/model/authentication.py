@@ -1,18 +1,28 @@
-"""Authentication: libpq's options that verify a server, its password file, and derived passwords. Pure.
+"""Logging in: the startup message, libpq's options that verify a server, passfiles, derived passwords. Pure.
 
 While a server is down, another user of the machine may listen on its port and ask for the password in clear text.
 """
 
 import hmac
+import struct
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from haop.model.service import Endpoint
+from haop.model.status import NoAnswer
 
 REQUIRE_AUTH_SINCE = 16  # the first libpq with require_auth
 
 POOLER = "haop_pooler"  # of PgBouncer: may only look up the verifiers of ordinary roles
 EXPORTER = "haop_exporter"  # of postgres_exporter: may read statistics
 METRICS = "haop_metrics"  # no role: proves to Prometheus over several hosts that the metrics are the watcher's
+
+_PROTOCOL = 3 << 16
+_STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in recovery
+# pg_hba.conf has no line for this client; it may have one with TLS. Only a server that accepts connections says so.
+_NO_HBA_ENTRY = "28000"
+# The first answer is never longer.
+LONGEST = 2**14
 
 
 def asked(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
@@ -62,3 +72,53 @@ def _escaped(word: str) -> str:
 def derived_password(superuser: str, role: str) -> str:
     """The password of a role, made from the superuser's, so that no operator has to store it: 64 hexadecimal digits."""
     return hmac.digest(superuser.encode(), role.encode(), "sha256").hex()
+
+
+# The first exchange of PostgreSQL's protocol: the startup message, and the server's first answer to it. Pure.
+#
+# A client library reports a refusal in the server's own language. The SQLSTATE in the answer is the same in every
+# language (PostgreSQL's manual, "Message Formats", StartupMessage and ErrorResponse).
+
+
+@dataclass(frozen=True, slots=True)
+class FirstWord:
+    """The first answer of a running server to a new client."""
+
+    code: str | None  # SQLSTATE; None: it asks the client to authenticate
+
+    @property
+    def welcome(self) -> bool:
+        r"""Whether the server may accept a client.
+
+        >>> first_word(b"E\0\0\0\x22SFATAL\0C28000\0Mno pg_hba.conf entry, no encryption\0\0").welcome
+        True
+        """
+        return self.code in {None, _NO_HBA_ENTRY}
+
+    @property
+    def kind(self) -> NoAnswer:
+        """The kind of refusal: the server is starting, or refuses the connection."""
+        return NoAnswer.STARTING if self.code == _STARTING else NoAnswer.DENIED
+
+
+def request(user: str, database: str) -> bytes:
+    """The startup message of that user; it contains no secret."""
+    parameters = b"".join(part.encode() + b"\0" for part in ("user", user, "database", database)) + b"\0"
+    return struct.pack("!ii", len(parameters) + 8, _PROTOCOL) + parameters
+
+
+def first_word(answer: bytes) -> FirstWord | None:
+    r"""Parse the beginning of an answer; None if it is not PostgreSQL's protocol.
+
+    >>> first_word(b"R\0\0\0\x08\0\0\0\x0a")
+    FirstWord(code=None)
+    >>> first_word(b"E\0\0\0\x22SERROR\0C53300\0Mlo siento\0\0").kind
+    <NoAnswer.DENIED: 'the server is running, but refuses the connection'>
+    """
+    if answer[:1] == b"R":
+        return FirstWord(None)
+    if answer[:1] != b"E":
+        return None
+    fields = answer[5:].split(b"\0")
+    code = next((field[1:].decode(errors="replace") for field in fields if field[:1] == b"C"), "XX000")
+    return FirstWord(code)

@@ -6,8 +6,8 @@ from enum import StrEnum
 from typing import Generic, TypeAlias, TypeVar
 
 from haop.model.finding import Finding, Severity
-from haop.model.restarts import Pending
 from haop.model.server import Slot
+from haop.model.settings import Pending
 
 Facts = TypeVar("Facts")
 

@@ -7,8 +7,8 @@ from haop.model.config.spec import ClusterSpec, Durability, NodeSpec
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role, version
 from haop.model.service import Problem, ServiceState, State
+from haop.model.settings import ARCHIVE, quorum
 from haop.model.status import FULL, ClusterStatus, Reachable, Unreachable, refusal, remedy
-from haop.model.sync_standby_names import ARCHIVE, quorum
 from haop.model.text import size
 
 # A standby that is further behind is reported: one WAL segment, or half a minute.

@@ -10,7 +10,7 @@ from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.spec import NODES_AT_MOST
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
-from haop.system.resources import built, shipped
+from haop.system.files import built, shipped
 
 PORT = 9090
 # Further ports on its host's loopback, from its own on; compose/monitoring/monitor.py has them, too.

@@ -12,8 +12,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import Monitoring
 from haop.postgres import roles
-from haop.postgres.connection import connected
-from haop.postgres.queries import query
+from haop.postgres.connection import connected, query
 from haop.system.progress import Progress
 
 

@@ -22,8 +22,7 @@ from haop.model.config.sections import ADDRESSES, EXAMPLES, HEARTBEAT
 from haop.model.finding import Finding, Severity
 from haop.operations import status
 from haop.system import programs, state_file
-from haop.system.clock import SYSTEM_CLOCK
-from haop.system.timings import scaled
+from haop.system.clock import SYSTEM_CLOCK, scaled
 
 # Of the guard's acts, those that tell something to who does not look: with what they mean.
 _ACTS = {

@@ -29,12 +29,9 @@ from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import observe
-from haop.postgres.connection import BoundedConnection, Login, opened
-from haop.postgres.errors import Unanswered, failed
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, failed, opened, query
 from haop.project import guard_hold
-from haop.system.clock import SYSTEM_CLOCK
-from haop.system.timings import scaled
+from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
 

@@ -8,7 +8,7 @@ from haop.model.authentication import METRICS, derived_password
 from haop.model.config.hosts import WATCHER, HostSpec
 from haop.model.config.spec import ClusterSpec, Durability
 from haop.monitoring.config import GATHERED, Monitoring
-from haop.postgres.queries import query
+from haop.postgres.connection import query
 from haop.project import Secrets
 
 

@@ -1,4 +1,4 @@
-"""`haop init`: create a project folder from the templates. Never overwrites files."""
+"""`haop init` and `haop join`: create a project folder from the templates, or complete a copy of one."""
 
 import os
 import re
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.cluster import Cluster
+from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds
 from haop.model.config.deployment import DEPLOYMENTS, HOSTS
@@ -18,8 +19,11 @@ from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, L
 from haop.model.config.table import SpecError
 from haop.operations import render
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, STATE, Project, load, rendering
-from haop.runtimes.hosts import ssh
+from haop.project import CONFIG, ENV, STATE, Project, certificates, load, rendering
+from haop.project.audit import record
+from haop.runtimes.hosts import shared_files, ssh
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.runtimes.hosts.stack import HostStack
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
 from haop.system.clock import SYSTEM_CLOCK
@@ -286,3 +290,38 @@ def free_ports(count: int, first: int) -> int:
             return first
         first = taken[-1] + 1
     raise Refused("no free ports", hint="choose a lower port: --first-port")
+
+
+def join(project: Project) -> str:
+    """Read `.env` and the cluster's authority from the host that has the newest, and admit this machine.
+
+    Returns:
+        The name of that host.
+
+    Raises:
+        Refused: the project has its `.env`, or its cluster has no hosts.
+        HaopError: no host has them; with the reason of each.
+    """
+    if not (places := project.spec.hosts):
+        raise Refused("this cluster runs on one machine", hint=f"copy {ENV} and .haop from its folder there")
+    if (project.root / ENV).exists():
+        raise Refused(f"{project.root} has its {ENV} already", hint="to read that of the cluster, move it away")
+    found, reasons = {}, []
+    for node in project.spec.nodes:
+        host = places.host(project.spec.host_of(node.name))
+        try:
+            if shared := shared_files.fetch(HostStack(project, None, host), node.name):
+                found[host.name] = shared
+            else:
+                reasons.append(f"{host.name} has no container of {node.name}")
+        except HaopError as error:
+            reasons.append(error.message)
+    if not found:
+        raise HaopError("; ".join(dict.fromkeys(reasons)), hint=f"copy {ENV} and .haop/tls from the folder of haop up")
+    newest = max(found, key=lambda name: found[name].version)
+    shared_files.write(project, found[newest])
+    primary_setup.remember(project, project.secrets())
+    certificates.issue(project.tls, "haop", "127.0.0.1")
+    HostsRuntime(project, project.secrets().cluster_id).admit()
+    record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
+    return newest

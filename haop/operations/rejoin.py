@@ -1,12 +1,17 @@
-"""`haop rejoin NODE`: make a former primary, or a standby that cannot follow, a standby of the primary."""
+"""`haop rejoin` and `haop rebuild`: make a node a standby of the primary, by a rewind or by a new clone."""
+
+from collections.abc import Callable
+from typing import TypeAlias
 
 from haop.cluster import Cluster
-from haop.engines.base import Note, Rejoining
+from haop.engines.base import Note, Rejoining, ignored
 from haop.project.audit import audited
-from haop.system.progress import UNSEEN
+from haop.system.progress import UNSEEN, Progress
+
+Seed: TypeAlias = Callable[[Cluster, str, Progress], list[str]]
 
 
-def plan(cluster: Cluster, node: str) -> Rejoining:
+def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
     """The plan; changes nothing.
 
     Raises:
@@ -16,9 +21,39 @@ def plan(cluster: Cluster, node: str) -> Rejoining:
     return cluster.engine.rejoin(cluster.require_node(node)).plan
 
 
-def execute(cluster: Cluster, node: str, note: Note) -> str:
+def rejoin(cluster: Cluster, node: str, note: Note) -> str:
     """Rejoin the node. Returns how it became a standby, and which of its WAL was kept."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
         decision = cluster.engine.rejoin(node).run(UNSEEN, note)
         outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
+    return outcome.detail
+
+
+def plan_rebuild(cluster: Cluster, node: str) -> str:
+    """The plan, in a sentence; changes nothing.
+
+    Raises:
+        Refused: there is no such node, or it is the primary.
+        NoPrimary: there is no primary to clone.
+    """
+    cluster.runtime.check_image()
+    return cluster.engine.rebuild(cluster.require_node(node)).plan
+
+
+def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | None = None) -> str:
+    """Rebuild the node. Returns how it became a standby, and which of its WAL was kept.
+
+    Args:
+        cluster: the cluster.
+        node: its name.
+        progress: reports each step.
+        seed: puts a copy beside the data of the node, which then need not clone the primary; returns remarks.
+
+    Raises:
+        HaopError: the clone failed, and the node has its old data again; or it does not stream after the clone.
+    """
+    with audited(cluster.project, "rebuild", node=node) as outcome:
+        remarks = seed(cluster, node, progress) if seed else []
+        decision = cluster.engine.rebuild(node).run(progress, ignored)
+        outcome.detail = "; ".join(filter(None, (*remarks, decision, cluster.engine.save_discarded_wal())))
     return outcome.detail

@@ -11,8 +11,8 @@ from haop.engines.base import ignored
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import lost
-from haop.model.restarts import Restarts
 from haop.model.service import Service, State
+from haop.model.settings import Restarts
 from haop.operations import render, status
 from haop.operations import restart as restarts
 from haop.project import intent

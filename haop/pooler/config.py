@@ -10,7 +10,7 @@ from haop.model.authentication import POOLER, derived_password
 from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
-from haop.system.resources import built, shipped
+from haop.system.files import built, shipped
 
 PORT = 6432
 READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler.sh.j2 has it, too

@@ -18,9 +18,7 @@ from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.pooler.config import Pooler, poolers
 from haop.postgres import roles
-from haop.postgres.connection import Login, connected
-from haop.postgres.errors import Unanswered
-from haop.postgres.queries import query
+from haop.postgres.connection import Login, Unanswered, connected, query
 from haop.runtimes.base import Runtime
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from haop.model import session
+from haop.model import settings as session
 from haop.postgres.connection import Login
 from haop.postgres.roles import READER
 from haop.project import Project, Secrets

@@ -7,12 +7,10 @@ from psycopg.rows import dict_row
 
 from haop.errors import ConnectionFailed
 from haop.model.diagnosis import Rule, ServerSeen
-from haop.model.restarts import Pending
 from haop.model.server import Slot
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, connected
-from haop.postgres.errors import DISK_FULL, Unanswered
-from haop.postgres.queries import query
+from haop.model.settings import Pending
+from haop.postgres.connection import DISK_FULL, BoundedConnection, Login, Unanswered, connected, query
 from haop.system.clock import SYSTEM_CLOCK
 
 _SECONDS = 10.0

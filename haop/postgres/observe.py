@@ -8,9 +8,8 @@ from psycopg.rows import dict_row
 
 from haop.model.lsn import Lsn
 from haop.model.server import Archiving, Fork, Place, Role, Sender, Server, Slot
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.primary_conninfo import place
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, query
+from haop.postgres.settings import place
 
 
 def ask(connection: BoundedConnection) -> Server:

@@ -12,10 +12,9 @@ from psycopg.rows import dict_row
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
-from haop.model.sync_standby_names import quorum
-from haop.postgres.connection import BoundedConnection
+from haop.model.settings import quorum
+from haop.postgres.connection import BoundedConnection, query
 from haop.postgres.observe import forks
-from haop.postgres.queries import query
 from haop.system.clock import SYSTEM_CLOCK, Clock
 
 # The content of a placeholder history file, for a timeline of another node: a comment.

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from psycopg import sql
 
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, connected
-from haop.postgres.queries import query
+from haop.postgres.connection import BoundedConnection, Login, connected, query
 
 READER = "haop_reader"  # can read all tables; not a superuser
 

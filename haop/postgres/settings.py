@@ -1,13 +1,16 @@
-"""Reloads the configuration of a running server, and lists the settings that need a restart."""
+"""Settings of a running server: reloads them, lists those that need a restart, changes `primary_conninfo`."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
+from psycopg import ProgrammingError
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
 from haop.errors import HaopError
-from haop.model.restarts import Pending
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login, connected
-from haop.postgres.queries import query
+from haop.model.settings import Pending
+from haop.postgres.connection import Login, connected, query
 from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 15.0
@@ -84,3 +87,47 @@ def _values(endpoint: Endpoint, login: Login) -> Mapping[str, str]:
     only = {name: login.session[name] for name in _REQUIRED_SETTINGS if name in login.session}
     with connected(endpoint, replace(login, session=only)) as connection:
         return dict(connection.execute(_NEW_SESSION))
+
+
+def followed_by(conninfo: str, user: str) -> str | None:
+    """The same connection string with another role; None if it already has that role.
+
+    >>> followed_by("host=a user=replicator", "follower")
+    'user=follower host=a'
+    >>> followed_by("host=a user=replicator", "replicator")
+    """
+    kept = conninfo_to_dict(conninfo)
+    return None if kept.get("user", user) == user else make_conninfo("", **{**kept, "user": user})
+
+
+def pointed_at(conninfo: str, place: Endpoint) -> str:
+    """The same connection string with another server.
+
+    >>> pointed_at("host=a port=1 user=replicator", Endpoint("b", 2))
+    'host=b port=2 user=replicator'
+    """
+    kept = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"host", "port"}}
+    return make_conninfo("", host=place.host, port=place.port, **kept)
+
+
+def place(conninfo: str) -> Endpoint | None:
+    """The server in a connection string; None if it names none or several.
+
+    >>> place("host=a port=1 user=replicator"), place("user=replicator"), place("no conninfo")
+    (Endpoint(host='a', port=1), None, None)
+    """
+    try:
+        found = conninfo_to_dict(conninfo)
+        return Endpoint(str(found["host"]), int(str(found.get("port", 5432))))
+    except (ProgrammingError, KeyError, ValueError):
+        return None
+
+
+def upstream_in(settings: str) -> Endpoint | None:
+    r"""The server that a standby follows, from its `postgresql.auto.conf`; None if unknown.
+
+    >>> upstream_in("primary_conninfo = 'host=a port=1 passfile=''/a b'' user=me'\nprimary_slot_name = 'db2'\n")
+    Endpoint(host='a', port=1)
+    """
+    found = re.findall(r"(?m)^primary_conninfo\s*=\s*'((?:[^']|'')*)'", settings)
+    return place(found[-1].replace("''", "'")) if found else None

@@ -84,7 +84,7 @@ def share(project: Project) -> None:
     """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
     if not project.spec.hosts:
         return
-    from haop.etcd import client, journal  # noqa: PLC0415 - loads TLS, only for clusters over hosts
+    from haop.etcd import client  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
     documents = {
         f"{_stamp(event.at)} {event.action} {event.outcome}": {
@@ -96,7 +96,7 @@ def share(project: Project) -> None:
     }
     oldest = _stamp(SYSTEM_CLOCK.now() - _KEPT)
     with suppress(ConnectionFailed):
-        journal.add(client.members(project.spec), project.tls, _folder(project), documents, oldest)
+        client.add(client.members(project.spec), project.tls, _folder(project), documents, oldest)
 
 
 def of_others(project: Project) -> list[Event]:
@@ -107,10 +107,10 @@ def of_others(project: Project) -> list[Event]:
     """
     if not project.spec.hosts:
         return []
-    from haop.etcd import client, journal  # noqa: PLC0415 - see above
+    from haop.etcd import client  # noqa: PLC0415 - see above
 
     keys = _folder(project), f"/haop/{project.spec.name}/history"
-    documents, histories = journal.read(client.members(project.spec), project.tls, *keys)
+    documents, histories = client.read_journal(client.members(project.spec), project.tls, *keys)
     own = [*project.events()]
     known = {(event.at, event.action, event.outcome) for event in own}
     others = [event for event in _parsed(documents) if (event.at, event.action, event.outcome) not in known]

@@ -10,13 +10,12 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from haop.features import sidecar_kinds
-from haop.model import session
-from haop.model.config.parameters import OWN_PARAMETERS
-from haop.model.config.sections import layout
+from haop.model import settings
+from haop.model.config.sections import OWN_PARAMETERS, layout
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
-from haop.model.sync_standby_names import quorum
-from haop.system.resources import shipped
+from haop.model.settings import quorum
+from haop.system.files import shipped
 
 # The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
 _LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"
@@ -59,7 +58,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
         "adopted": list(spec.adopted),
-        "session": session.options(session.own(spec.postgres)),
+        "session": settings.options(settings.own(spec.postgres)),
         "log_bytes": spec.local.log_bytes,
         "log_files": spec.local.log_files,
     }
@@ -87,7 +86,7 @@ def compose(
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
         "places": places,
-        "session": session.options(session.own(spec.postgres)),
+        "session": settings.options(settings.own(spec.postgres)),
         "database": spec.database,
         "owner": spec.owner,
         "own_parameters": sorted(OWN_PARAMETERS),
@@ -132,7 +131,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
         "owner": spec.owner,
         "confirming": "",
         "patroni": True,
-        "session": session.options(session.own(spec.postgres)),
+        "session": settings.options(settings.own(spec.postgres)),
         "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
     }
     files = _rendered(["initdb.sh", "new_cluster.sh", "init_scripts.sh"], {**values, **more})

@@ -1,11 +1,14 @@
-"""Time, as an argument: `monotonic()` to measure, `now()` to report, `sleep()` to wait."""
+"""Time as an argument (`monotonic()`, `now()`, `sleep()`), and the factor by which tests shorten waits."""
 
+import os
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import Protocol
+
+TIME_SCALE = "HAOP_TIME_SCALE"
 
 
 class Clock(Protocol):
@@ -62,3 +65,18 @@ def boot_id() -> str:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     except OSError:
         return ""
+
+
+# One value shortens the waits that are policy: back-off, settling, warm-up, monitoring.
+#
+# It exists for tests, and is in the environment so that the guard's process has it, too. Time limits and the detection
+# of failures never pass through here: shortened, they would make a busy machine fail over.
+
+
+def scaled(seconds: float) -> float:
+    """So many seconds, times `HAOP_TIME_SCALE` if that is a number above 0 and below 1."""
+    try:
+        factor = float(os.environ.get(TIME_SCALE, "1"))
+    except ValueError:
+        return seconds
+    return seconds * factor if 0 < factor < 1 else seconds

@@ -1,6 +1,7 @@
-"""Low-level file access: kernel files, files in other users' folders, and logs read from their end."""
+"""File access: kernel files, other users' folders, logs read from their end, the folders shipped with haop."""
 
 import errno
+import hashlib
 import os
 import stat
 from collections.abc import Callable, Iterable, Iterator
@@ -145,3 +146,15 @@ def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | No
 def _end(block: bytes, at: int) -> int:
     found = block.find(b"\n", at)
     return len(block) if found < 0 else found
+
+
+def shipped(folder: str) -> Path:
+    """A folder of the installed package, or of the checkout that an editable installation points to."""
+    inside = Path(__file__).parents[1] / folder
+    return inside if inside.is_dir() else Path(__file__).parents[2] / folder
+
+
+def built(name: str, *files: Path, base: str = "") -> str:
+    """The name of an image that haop builds: another one for other files or another base, so that it is built anew."""
+    text = "".join(file.read_text(encoding="utf-8") for file in files) + base
+    return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:12]}"

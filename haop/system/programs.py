@@ -18,8 +18,8 @@ from typing import Any
 from uuid import uuid4
 
 from haop.errors import CommandFailed
+from haop.system.clock import TIME_SCALE
 from haop.system.privileges import RunAs
-from haop.system.timings import TIME_SCALE
 
 _LOG = logging.getLogger(__name__)
 _CLEANUP_SECONDS = 5.0  # for a program that haop interrupts

@@ -17,7 +17,7 @@ from haop.model.config.table import SpecError, Table
 from haop.model.service import HealthCheck, Service, Volume
 from haop.pooler.config import PORT as POOLER_PORT
 from haop.pooler.config import Pooler
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLACEHOLDER = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))")

@@ -13,7 +13,7 @@ from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import load

@@ -14,8 +14,8 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.drills.catalogue import find
+from haop.drills.measure import Result
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Result
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from tests import support

@@ -12,7 +12,7 @@ from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 from haop.operations import failover, status
 from haop.operations.up import up
 from haop.postgres import replication

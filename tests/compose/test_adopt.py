@@ -14,7 +14,7 @@ import pytest
 from psycopg import conninfo
 
 from haop.adoption import container as foreign
-from haop.adoption import types
+from haop.adoption import record
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import docker, loaded, try_docker
@@ -245,7 +245,7 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
         (data / "18" / "haop" / "standby.signal").unlink()
         assert_down_keeps_data(haop, project, name, str(data))
         assert (data / "18" / "haop" / "PG_VERSION").read_text().strip() == "18"
-        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [types.NOTE]
+        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [record.NOTE]
 
 
 def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:

@@ -17,7 +17,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.docker.containers import IDENTITY, Containers
-from haop.docker.execution import run_inside
+from haop.docker.engine import run_inside
 from haop.docker.files import ContainerFiles
 from haop.errors import HaopError
 from haop.model.config.sections import layout

@@ -20,7 +20,7 @@ from haop.errors import HaopError
 from haop.model.config.spec import NODES_AT_LEAST, NODES_AT_MOST
 from haop.operations import render
 from haop.operations.init import InitOptions, initialise
-from haop.postgres.errors import first_response
+from haop.postgres.connection import first_response
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

@@ -12,8 +12,8 @@ from haop.cluster import Cluster
 from haop.drills import history
 from haop.drills import web_clients as page_clients
 from haop.drills.catalogue import find
+from haop.drills.measure import Result
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Result
 from haop.errors import NoPrimary
 from haop.project import intent, load
 from tests import support

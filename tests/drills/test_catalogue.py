@@ -10,8 +10,8 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.drills.catalogue import drills, find, require_known
+from haop.drills.measure import Result
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Result
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.health import Health

@@ -12,11 +12,10 @@ from haop.drills import history, queries
 from haop.drills import ledger as ledger_file
 from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
-from haop.drills.measure import measure
+from haop.drills.measure import Result, judge, measure
 from haop.drills.report import Report
 from haop.drills.run import DrillRun
 from haop.drills.summary import remarkable
-from haop.drills.verdict import Result, judge
 from haop.drills.workload import Workload
 from haop.errors import NoPrimary, Refused
 from haop.model.health import Health

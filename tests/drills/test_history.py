@@ -16,11 +16,10 @@ from haop.cluster import Cluster
 from haop.drills import export, history, series
 from haop.drills import run as repeat
 from haop.drills.catalogue import find
-from haop.drills.measure import Measurement
+from haop.drills.measure import Measurement, Result, Verdict
 from haop.drills.preflight import expected
 from haop.drills.report import NOTES, Application, Event, Promoter, Report, store
 from haop.drills.run import DrillRun
-from haop.drills.verdict import Result, Verdict
 from haop.errors import NoPrimary
 from haop.project import intent
 from tests import support

@@ -17,11 +17,10 @@ from haop.cli.output.drill import drawn
 from haop.drills import export
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger
-from haop.drills.measure import measure
+from haop.drills.measure import Result, Verdict, measure
 from haop.drills.page import run_page, suite_page
 from haop.drills.report import Event, Promoter, Report
 from haop.drills.series import Series, Suite
-from haop.drills.verdict import Result, Verdict
 from haop.drills.workload import Occasion
 from tests.browser import SIZES, chromium
 from tests.drills.test_history import LOSSY, report

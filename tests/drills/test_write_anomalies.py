@@ -6,10 +6,9 @@ from pathlib import Path
 import pytest
 
 from haop.drills import export, queries
-from haop.drills.ledger import Ledger, Outcome
+from haop.drills.ledger import Ledger, Outcome, lists_of
 from haop.drills.measure import measure
 from haop.drills.summary import kinds, remarkable
-from haop.drills.transactions import lists_of
 from haop.drills.workload import Workload
 from haop.system.waiting import wait_until
 from tests import support

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from haop.cluster import Cluster
-from haop.endpoint import addresses
+from haop.endpoint import config
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
@@ -33,7 +33,7 @@ def shop() -> Iterator[Cluster]:
 
 def plain_address(cluster: Cluster, driver: Driver) -> str:
     """The connection string of an application that is unaware of haop."""
-    port = addresses.address(cluster.project.spec, read=False, network=False).port
+    port = config.address(cluster.project.spec, read=False, network=False).port
     password = cluster.secrets.database_password
     return {
         "jdbc": f"jdbc:postgresql://localhost:{port}/shop?user=shop&password={password}",

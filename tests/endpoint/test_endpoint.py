@@ -15,9 +15,9 @@ import psycopg
 import pytest
 
 from haop.cluster import Cluster
-from haop.endpoint.addresses import address
+from haop.endpoint.config import address
 from haop.model.service import State
-from haop.operations import rebuild, status, switchover
+from haop.operations import rejoin, status, switchover
 from haop.operations.up import up
 from haop.project import guard_hold, load
 from haop.system.waiting import wait_until
@@ -224,7 +224,7 @@ def test_endpoint_avoids_older_timeline_until_rebuild(shop):
             before.execute("SELECT 1")
         shop.runtime.stop(standby)
         assert node_behind_endpoint(shop) is None
-        rebuild.execute(shop, standby, Quiet())
+        rejoin.rebuild(shop, standby, Quiet())
     await_routed_to(shop, primary)
     support.await_health(shop, 90)
 

@@ -67,7 +67,7 @@ def test_commands_repoint_inconsistent_standby(shop: Cluster, command: str) -> N
     if command == "up":
         up(shop, Quiet())
     else:
-        rejoin.execute(shop, far, lambda _event, _node: None)
+        rejoin.rejoin(shop, far, lambda _event, _node: None)
     assert shop.engine.observe().streams(far)
 
 

@@ -2,9 +2,9 @@
 
 from haop.cluster import Cluster
 from haop.drills.catalogue.processes import Kill
+from haop.drills.measure import Result
 from haop.drills.run import DrillRun
 from haop.drills.stage import Stage
-from haop.drills.verdict import Result
 from haop.system.waiting import wait_until
 from tests.support import Quiet
 

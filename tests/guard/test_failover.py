@@ -11,7 +11,7 @@ from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.guard import process
 from haop.model.service import Service, State
-from haop.operations import rebuild
+from haop.operations import rejoin
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
@@ -216,6 +216,6 @@ def test_guard_does_not_start_node_during_rebuild(shop: Cluster, monkeypatch: py
         start(service)
 
     monkeypatch.setattr(shop.runtime, "start", late)
-    rebuild.execute(shop, standby, Quiet())
+    rejoin.rebuild(shop, standby, Quiet())
     assert not [line for line in events(shop, "guard repair") if "on its way" not in line]
     await_healthy(shop)

@@ -8,7 +8,7 @@ from haop.cluster import Cluster
 from haop.engines.streaming import following
 from haop.errors import HaopError
 from haop.guard import process
-from haop.operations import failover, rebuild, rejoin, status
+from haop.operations import failover, rejoin, status
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -45,13 +45,13 @@ def test_standby_missing_wal_needs_rebuild(shop: Cluster, by: str) -> None:
         assert far in {found.node for found in up(shop, Quiet()).findings}
     else:
         with pytest.raises(HaopError, match="a fresh clone is needed"):
-            rejoin.execute(shop, far, lambda _event, _node: None)
+            rejoin.rejoin(shop, far, lambda _event, _node: None)
     wait_until(lambda: shop.runtime.state(far).needs_rebuild, deadline=60, waiting_for="the missing WAL to be detected")
     assert {code for code, _, node in assert_all_agree(shop) if node == far} == {"fenced", "slot-inactive"}
     hints = [found.hint or "" for found in status.observe(shop).findings if found.node == far]
     assert hints
     assert all(hint.endswith(f"haop rebuild {far}") for hint in hints)
-    rebuild.execute(shop, far, Quiet())
+    rejoin.rebuild(shop, far, Quiet())
     support.sql(shop, near, "CREATE TABLE after (id int)")
     await_replay(shop, far)
     assert support.sql(shop, far, "SELECT relname FROM pg_class WHERE relname IN ('lost', 'after')") == [("after",)]

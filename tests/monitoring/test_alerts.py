@@ -14,7 +14,7 @@ import yaml
 from apprise.plugins.custom_json import NotifyJSON
 
 from haop.monitoring.metrics import METRICS
-from haop.system.resources import shipped
+from haop.system.files import shipped
 from tests.conftest import REQUIRED
 
 pytestmark = pytest.mark.quick

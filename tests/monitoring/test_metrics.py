@@ -14,8 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.guard import process as guarding
-from haop.monitoring.dashboard import LINES
-from haop.monitoring.metrics import METRICS
+from haop.monitoring.metrics import LINES, METRICS
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until

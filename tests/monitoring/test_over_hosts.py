@@ -10,7 +10,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.monitoring import prometheus
-from haop.monitoring.dashboard import LINES
+from haop.monitoring.metrics import LINES
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take_backup

@@ -12,7 +12,7 @@ from psycopg.conninfo import make_conninfo
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.table import SpecError, Table
-from haop.operations import rebuild, switchover
+from haop.operations import rejoin, switchover
 from haop.operations.up import up
 from haop.pooler import feature
 from haop.pooler.config import Pooler
@@ -102,7 +102,7 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
     support.sql(shop, standby, "SELECT pg_promote()")
     wait_until(lambda: leads_to(standby), deadline=60, waiting_for="the pooler to follow the promotion")
     shop.runtime.stop(standby)
-    rebuild.execute(shop, standby, Quiet())
+    rejoin.rebuild(shop, standby, Quiet())
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 

@@ -55,7 +55,7 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     found = shared.engine.observe()
     for standby in {node.name for node in found.nodes} - {node.name for node in found.primaries}:
         if not found.streams(standby):
-            rejoin.execute(shared, standby, ignore_event)
+            rejoin.rejoin(shared, standby, ignore_event)
     support.await_health(shared)
 
 

@@ -22,8 +22,7 @@ from haop.check.run import check
 from haop.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres.binaries import installation
-from haop.postgres.connection import connected
-from haop.postgres.queries import query
+from haop.postgres.connection import connected, query
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local, require

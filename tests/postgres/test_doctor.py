@@ -274,7 +274,7 @@ def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -
         assert f"restart policy of {primary}: no: done" in doctor(haop, shop, "--fix").err
         assert stacks.restart_policy(shop, primary) == "no"
     assert "fenced" in codes(shop)
-    rejoin.execute(shop, primary, ignore_event)
+    rejoin.rejoin(shop, primary, ignore_event)
 
 
 def git(root: Path, *arguments: str) -> None:

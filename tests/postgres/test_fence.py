@@ -78,7 +78,7 @@ def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, 
     assert "work_mem = '5MB'" in (support.streaming(cluster).data.read(old, _CONF) or b"").decode(), "settings survive"
     assert not support.streaming(cluster).data.enforce(old), "nothing serves it, and what is sealed is sealed once"
     assert (support.streaming(cluster).data.read(old, _CONF) or b"").count(b"FENCED by haop") == 1
-    rejoin.execute(cluster, old, ignore_event)
+    rejoin.rejoin(cluster, old, ignore_event)
 
 
 def test_server_on_fenced_data_is_reported_and_killed_by_rejoin(fenced: tuple[Cluster, str, str]) -> None:
@@ -97,7 +97,7 @@ def test_server_on_fenced_data_is_reported_and_killed_by_rejoin(fenced: tuple[Cl
             check(cluster, Quiet(), contents=False)
         assert ("fence-broken", "error", old) in assert_all_agree(cluster)
         assert status.observe(cluster).status.fence_broken, "read-only commands do not kill the server"
-        rejoin.execute(cluster, old, ignore_event)
+        rejoin.rejoin(cluster, old, ignore_event)
         assert not status.observe(cluster).status.fence_broken
         assert cluster.engine.observe().streams(old)
 

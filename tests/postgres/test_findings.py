@@ -115,7 +115,7 @@ def test_fenced_node_is_reported_until_rejoin(shop: Cluster) -> None:
     assert found.severity is Severity.ERROR
     assert f"haop rejoin {old}" in hint(found)
     assert "unreachable" not in codes(shop)
-    rejoin.execute(shop, old, ignore_event)
+    rejoin.rejoin(shop, old, ignore_event)
     support.await_health(shop)
 
 
@@ -126,7 +126,7 @@ def test_manual_promotion_is_reported_as_two_primaries(shop: Cluster) -> None:
     assert status.observe(shop).health is Health.TWO_PRIMARIES
     assert f"{new} is ahead" in hint(found)
     assert f"haop rejoin {old}" in hint(found)
-    rejoin.execute(shop, old, ignore_event)
+    rejoin.rejoin(shop, old, ignore_event)
     support.await_health(shop)
     assert support.primary_of(shop) == new
 
@@ -300,7 +300,7 @@ def test_diverged_timeline_is_reported_until_rejoin(folder: Path, runtime: str) 
         assert " of WAL on timeline 1 after" in found.message
         assert "haop rejoin db3" in hint(found)
         assert "not-streaming" not in codes(cluster)
-        rejoin.execute(cluster, "db3", ignore_event)
+        rejoin.rejoin(cluster, "db3", ignore_event)
         assert not support.sql(cluster, "db3", query)
         assert_up_repairs(cluster)
         assert support.primary_of(cluster) == "db2"

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from haop.cluster import Cluster
-from haop.engines.streaming.shutdown import shutdown_checkpoint
+from haop.engines.streaming.members import shutdown_checkpoint
 from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import failover, rejoin, switchover
@@ -74,7 +74,7 @@ def test_primary_stopped_in_crash_recovery_is_rewound_after_failover(shop: Clust
     support.cut_stream(shop, support.standby_of(shop))
     crash_and_stop(shop, old)
     assert failover.execute(shop, None, ignore_event).complete
-    assert "rewind: diverged at" in rejoin.execute(shop, old, ignore_event)
+    assert "rewind: diverged at" in rejoin.rejoin(shop, old, ignore_event)
     assert support.sql(shop, old, "SELECT count(*) FROM paid") == [(ROWS,)]
 
 

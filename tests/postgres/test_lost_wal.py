@@ -10,7 +10,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.operations import failover, rebuild, rejoin, status
+from haop.operations import failover, rejoin, status
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -39,11 +39,11 @@ def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) 
         runs = lambda: shared.runtime.state(standby).state is State.RUNNING  # noqa: E731
         wait_until(runs, deadline=60, pause=0, waiting_for=f"{standby} to be started again")
     with pytest.raises(HaopError, match=f"haop rebuild {standby}") as stranded:
-        rejoin.execute(shared, standby, ignore_event)
+        rejoin.rejoin(shared, standby, ignore_event)
     assert stranded.value.hint == f"clone it again: haop rebuild {standby}"
     found = next(finding for finding in status.observe(shared).findings if finding.node == standby)
     assert f"haop rebuild {standby}" in (found.hint or "")
-    rebuild.execute(shared, standby, Quiet())
+    rejoin.rebuild(shared, standby, Quiet())
     (kept,) = (shared.project.state / "salvage").glob(f"{standby}-1-*")
     assert list(kept.glob("0*"))
     assert up(shared, Quiet()).health == "healthy"

@@ -246,7 +246,7 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     wait_until((home(shop, old) / "data.begun").exists, deadline=60, waiting_for="pg_rewind to begin")
     runtime.kill(old)
     runtime._bindir = real
-    assert rejoin.execute(shop, old, ignore_event).startswith("rewind: diverged at 0/")
+    assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: diverged at 0/")
     shutil.rmtree(hanging)
 
 
@@ -263,7 +263,7 @@ def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> N
             wal.seek((offset // 8192 + 1) * 8192)
             wal.write(bytes(65536))  # simulates a crash before these pages were written
         support.promote_without_salvage(shop)
-        assert "WAL that only db1 had" in rejoin.execute(shop, "db1", ignore_event)
+        assert "WAL that only db1 had" in rejoin.rejoin(shop, "db1", ignore_event)
 
 
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -277,7 +277,7 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     with monkeypatch.context() as meanwhile:
         meanwhile.setenv("PATH", str(failing), prepend=":")
         with pytest.raises(HaopError, match="cannot flush the rewound data: Input/output error"):
-            rejoin.execute(shop, old, ignore_event)
+            rejoin.rejoin(shop, old, ignore_event)
     assert shop.runtime.state(old).needs_rebuild
     support.set_aside(shop, old)
 
@@ -327,7 +327,7 @@ def test_stopped_diverged_standby_is_rewound(folder: Path, how: str) -> None:
         support.streaming(cluster).repoint("db3", "db2")
         wait_until(lambda: diverged(cluster, "db3"), deadline=20, waiting_for="db3 to know of the new timeline")
         getattr(cluster.runtime, how)("db3")
-        assert "; WAL that only db3 had, 0/" in rejoin.execute(cluster, "db3", ignore_event)
+        assert "; WAL that only db3 had, 0/" in rejoin.rejoin(cluster, "db3", ignore_event)
         await_streaming(cluster, "db3")
         assert not support.sql(cluster, "db3", there)
 

@@ -14,7 +14,7 @@ from haop.engines.streaming import rejoin as rebuilding
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State
-from haop.operations import rebuild, rejoin
+from haop.operations import rejoin
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -87,7 +87,7 @@ def lose_slot(cluster: Cluster, standby: str) -> None:
 def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     before = salvaged(shop)
     old, _ = diverge_and_fail_over(shop, "only-the-old-primary-knows-this")
-    summary = rejoin.execute(shop, old, ignore_event)
+    summary = rejoin.rejoin(shop, old, ignore_event)
     assert summary.startswith("rewind: diverged at 0/")
     (name,) = salvaged(shop).keys() - before.keys()
     folder = salvaged(shop)[name]
@@ -153,7 +153,7 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     support.by_hand(shop, standby, 'touch "$PGDATA/as-it-was"')
     support.sql(shop, primary, f"ALTER ROLE {role} NOREPLICATION")
     with pytest.raises(HaopError, match=rf"rebuild of {standby} failed: .*; the old data are unchanged") as failed:
-        rebuild.execute(shop, standby, Quiet())
+        rejoin.rebuild(shop, standby, Quiet())
     assert failed.value.exit_code == 1
     assert failed.value.hint == f"fix the cause, then run: haop rebuild {standby}"
     support.sql(shop, primary, f"ALTER ROLE {role} REPLICATION")
@@ -161,7 +161,7 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     assert restarts_automatically(shop, standby)
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for="the old data to follow")
     assert support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
-    assert rebuild.execute(shop, standby, Quiet()).startswith("rebuild: ")
+    assert rejoin.rebuild(shop, standby, Quiet()).startswith("rebuild: ")
     assert not support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
     assert restarts_automatically(shop, standby)
 
@@ -172,21 +172,21 @@ def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Clus
     old, new = diverge_and_fail_over(shop, "only-the-rebuilt-node-knew-this")
     write_fence_marker(shop, old, "rewinding")
     with pytest.raises(HaopError, match="interrupted pg_rewind") as refused:
-        rejoin.execute(shop, old, ignore_event)
+        rejoin.rejoin(shop, old, ignore_event)
     assert refused.value.hint == f"clone it again: haop rebuild {old}"
     shop.runtime.stop(new)
     with pytest.raises(NoPrimary):
-        rebuild.plan(shop, old)
+        rejoin.plan_rebuild(shop, old)
     assert start_primary(shop, new)
     write_fence_marker(shop, old, "fenced")
-    summary = rebuild.execute(shop, old, Quiet())
+    summary = rejoin.rebuild(shop, old, Quiet())
     (name,) = salvaged(shop).keys() - before.keys()
     assert name in summary
     assert any(b"only-the-rebuilt-node-knew-this" in path.read_bytes() for path in salvaged(shop)[name].glob("0*"))
     shop.runtime.stop(old)
     write_fence_marker(shop, old, "rewinding")
     support.by_hand(shop, old, 'rm "$PGDATA/global/pg_control"')
-    rebuild.execute(shop, old, Quiet())
+    rejoin.rebuild(shop, old, Quiet())
     assert shop.engine.observe().streams(old)
 
 

@@ -80,13 +80,13 @@ def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None
     role = support.sql(shop, new, "SELECT rolname FROM pg_roles WHERE rolname LIKE '%rewind%'")[0][0]
     support.sql(shop, new, f"REVOKE {grant} FROM {role}")
     with pytest.raises(HaopError) as refusal:
-        rejoin.execute(shop, old, ignore_event)
+        rejoin.rejoin(shop, old, ignore_event)
     # Docker may deliver the last log line, which has the same advice, slightly later.
     assert f"haop rebuild {old}" in (refusal.value.hint or "")
     found = next(f for f in status.observe(shop).findings if f.node == old and f.code == "fenced")
     assert f"haop rebuild {old}" in (found.hint or "")
     with pytest.raises(Refused) as refused:
-        rejoin.plan(shop, old)
+        rejoin.plan_rejoin(shop, old)
     assert f"haop rebuild {old}" in (refused.value.hint or "")
     with pytest.raises(HaopError) as denied:
         start_rejoin(support.streaming(shop), old, rebuild=False)
@@ -123,7 +123,7 @@ def test_repointed_standby_does_not_report_stale_decision(shop: Cluster) -> None
     support.sql(shop, standby, f"ALTER SYSTEM SET primary_conninfo = '{nowhere}'")
     support.sql(shop, standby, "SELECT pg_reload_conf()")
     wait_until(lambda: not shop.engine.observe().streams(standby), deadline=20, waiting_for="the stream to end")
-    assert rejoin.execute(shop, standby, ignore_event) == "follows the primary; no restart was needed"
+    assert rejoin.rejoin(shop, standby, ignore_event) == "follows the primary; no restart was needed"
     assert support.streaming(shop).last_decision(standby) != "follows the primary; no restart was needed"
 
 
@@ -143,7 +143,7 @@ def test_fenced_primary_rejoins_by_rewind_and_loses_diverged_rows(shop: Cluster)
     shop.runtime.kill(old)
     assert support.promote_without_salvage(shop).node == new
     assert_refuses_to_start(shop, old)
-    assert rejoin.execute(shop, old, ignore_event).startswith("rewind: diverged at 0/")
+    assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: diverged at 0/")
     assert support.sql(shop, old, "SELECT to_regclass('lost')") == [(None,)]
     support.await_health(shop)
     assert_replicates(shop, old, "after_the_rewind")
@@ -157,7 +157,7 @@ def test_rejoin_works_with_unflushed_wal_on_primary(shop: Cluster) -> None:
         session.execute("BEGIN")
         session.execute("INSERT INTO open VALUES (1)")
         assert session.execute("SELECT pg_current_wal_insert_lsn() > pg_current_wal_lsn()").fetchone() == (True,)
-        rejoin.execute(shop, old, ignore_event)
+        rejoin.rejoin(shop, old, ignore_event)
     assert shop.engine.observe().streams(old)
     support.sql(shop, new, "DROP TABLE open")
 
@@ -214,7 +214,7 @@ def test_cleanly_stopped_primary_rejoins_without_rewind(shop: Cluster) -> None:
     new, last = failover.execute(shop, None, ignore_event).node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
     support.sql(shop, new, "CHECKPOINT")
     before = support.sql(shop, new, last)
-    assert "nothing to rewind" in rejoin.execute(shop, old, ignore_event)
+    assert "nothing to rewind" in rejoin.rejoin(shop, old, ignore_event)
     assert support.sql(shop, new, last) == before, "a checkpoint of a large database takes minutes"
     assert_replicates(shop, old, "after_following")
 
@@ -229,7 +229,7 @@ def test_crashed_primary_is_rewound_even_without_divergence(shop: Cluster) -> No
     support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
     ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
     support.by_hand(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
-    rejoin.execute(shop, old, ignore_event)
+    rejoin.rejoin(shop, old, ignore_event)
     assert_replicates(shop, old, "after_the_crash")
     assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]
     support.sql(shop, done.node, "DROP TABLE fresh")
@@ -240,7 +240,7 @@ def test_primary_with_unreplicated_shutdown_checkpoint_is_rewound(shop: Cluster)
     support.cut_stream(shop, support.standby_of(shop))
     shop.runtime.stop(old)
     support.promote_without_salvage(shop)
-    assert "rewind: diverged at" in rejoin.execute(shop, old, ignore_event)
+    assert "rewind: diverged at" in rejoin.rejoin(shop, old, ignore_event)
     assert_replicates(shop, old, "after_the_rewind")
 
 

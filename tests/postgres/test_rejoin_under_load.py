@@ -24,7 +24,7 @@ def fail_over_under_load(shop):
 def test_a_primary_killed_under_load_is_rewound(runtime, folder):
     with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
         fail_over_under_load(shop)
-        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
+        assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
         assert support.by_hand(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
 
@@ -37,7 +37,7 @@ def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, f
         fail_over_under_load(shop)
         support.sql(shop, "db2", "CHECKPOINT")
         support.by_hand(shop, "db2", 'truncate --size=0 "$PGDATA"/pg_wal/00000001????????????????')
-        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
+        assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
 
 
@@ -52,8 +52,8 @@ def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
         disks.fill(shop, "db1")
         support.by_hand(shop, "db1", 'truncate --size=-64K "$PGDATA.filler"')  # for the fence marker and the log
         with pytest.raises(HaopError, match="No space left on device"):
-            rejoin.execute(shop, "db1", ignore_event)
+            rejoin.rejoin(shop, "db1", ignore_event)
         assert not shop.runtime.state("db1").needs_rebuild
         disks.clear(shop, "db1")
-        assert rejoin.execute(shop, "db1", ignore_event).startswith("rewind: diverged at ")
+        assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)

@@ -124,7 +124,7 @@ def test_up_repoints_standby_that_missed_failover(shop: Cluster) -> None:
 def test_rejoin_repoints_standby_without_upstream(shop: Cluster) -> None:
     _, (first, _second) = roles(shop)
     support.cut_stream(shop, first)
-    rejoin.execute(shop, first, ignore_event)
+    rejoin.rejoin(shop, first, ignore_event)
     assert shop.engine.observe().streams(first)
 
 

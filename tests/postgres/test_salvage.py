@@ -20,7 +20,7 @@ from haop.guard.actions import Acts
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
-from haop.operations import failover, rebuild, rejoin, status
+from haop.operations import failover, rejoin, status
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
@@ -60,7 +60,7 @@ def rejoin_all(cluster: Cluster) -> None:
     assert found.primary
     for node in found.nodes:
         if node.name != found.primary.name and not found.streams(node.name):
-            rejoin.execute(cluster, node.name, ignore_event)
+            rejoin.rejoin(cluster, node.name, ignore_event)
     support.await_health(cluster)
 
 
@@ -268,8 +268,8 @@ def test_damaged_wal_is_reported_as_missing(
     hint = next(each.hint for each in status.observe(shop).findings if each.node == old)
     assert (hint or "").endswith(f"clone it again: haop rebuild {old}"), "the hint does not advise a rejoin"
     with pytest.raises(HaopError, match="it can neither follow the primary nor be rewound"):
-        rejoin.execute(shop, old, ignore_event)
-    assert rebuild.execute(shop, old, support.Quiet())
+        rejoin.rejoin(shop, old, ignore_event)
+    assert rejoin.rebuild(shop, old, support.Quiet())
     (kept,) = [path for path in (shop.project.state / "salvage").glob("*") if path.name not in before]
     assert Lsn.parse(json.loads((kept / "meta.json").read_text())["to_lsn"]) >= whole
     assert [path.stat().st_size for path in kept.glob("0*")] == [at.segment]
@@ -294,7 +294,7 @@ def test_wal_loss_is_audited_even_if_failover_is_killed(shop: Cluster) -> None:
     details = [event.detail or "" for event in shop.project.events() if event.action == "promotion"]
     place = rf"\(they are in pg_wal of {old}\)"
     assert re.search(rf"are missing on {standby} {place}: the WAL is damaged at 0/", details[-1])
-    assert rebuild.execute(shop, old, support.Quiet())
+    assert rejoin.rebuild(shop, old, support.Quiet())
 
 
 def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:

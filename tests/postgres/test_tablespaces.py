@@ -9,7 +9,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.health import Health
-from haop.operations import failover, rebuild, status
+from haop.operations import failover, rejoin, status
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.project import load
@@ -34,7 +34,7 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     support.sql(shared, primary, "DROP TABLESPACE IF EXISTS wide")
     for node in shared.engine.observe().nodes:
         if node.name != primary and shared.project.spec.runtime == "local":
-            rebuild.execute(shared, node.name, Quiet())
+            rejoin.rebuild(shared, node.name, Quiet())
     assert up(shared, Quiet()).health is Health.HEALTHY
 
 
@@ -67,9 +67,9 @@ def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> No
     assert f"wide of {finding.node} is at {where}" in finding.message
     assert "DROP TABLESPACE wide" in (finding.hint or "")
     with pytest.raises(Refused, match="tablespace wide"):
-        rebuild.plan(shop, standby)
+        rejoin.plan_rebuild(shop, standby)
     with pytest.raises(HaopError, match=r"the tablespace wide of .* lies at .*outside of"):
-        rebuild.execute(shop, standby, Quiet())
+        rejoin.rebuild(shop, standby, Quiet())
 
 
 @only_local  # containers do not share their files

@@ -8,7 +8,7 @@ from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
-from haop.operations import failover, rebuild, rejoin, status
+from haop.operations import failover, rejoin, status
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -52,8 +52,8 @@ def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runt
         assert support.sql(cluster, "db3", "SHOW restore_command") == [("",)]
         support.by_hand(cluster, "db2", SHOW)
         # db1 has never seen timeline 2, and must fetch its history file too.
-        assert rejoin.execute(cluster, "db1", ignore_event)
-        summary = rejoin.execute(cluster, "db2", ignore_event)
+        assert rejoin.rejoin(cluster, "db1", ignore_event)
+        summary = rejoin.rejoin(cluster, "db2", ignore_event)
         assert summary.startswith("rewind: diverged at 0/")
         assert "WAL that only db2 had" in summary
         assert support.sql(cluster, "db2", "SELECT count(*) FROM paid") == [(0,)]
@@ -78,10 +78,10 @@ def test_timelines_with_same_id_are_distinguished(folder: Path, runtime: str) ->
         support.by_hand(cluster, "db2", ': >"$PGDATA/standby.signal"')
         assert timeline(cluster, "db1") == 2
         with pytest.raises(HaopError, match="its timeline 2 has another history"):
-            rejoin.execute(cluster, "db2", ignore_event)
+            rejoin.rejoin(cluster, "db2", ignore_event)
         found = {f.code: f for f in status.observe(cluster).findings if f.node == "db2"}
         assert "haop rebuild db2" in (found["fenced"].hint or "")
-        rebuild.execute(cluster, "db2", support.Quiet())
+        rejoin.rebuild(cluster, "db2", support.Quiet())
         kept = [path.name for path in (cluster.project.state / "salvage").glob("db2-2-*")]
         assert kept, "what only it had"
         support.await_health(cluster)
@@ -104,7 +104,7 @@ def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> N
         assert (timeline(cluster, "db2"), timeline(cluster, "db3")) == (2, 2)
         (both,) = (f for f in status.observe(cluster).findings if f.code == "two-primaries")
         assert "neither is ahead" in (both.hint or "")
-        assert "a standby of db2" in str(rejoin.plan(cluster, "db3")), "whichever is to follow the other may"
+        assert "a standby of db2" in str(rejoin.plan_rejoin(cluster, "db3")), "whichever is to follow the other may"
 
         for node in ("db2", "db3"):
             cluster.runtime.stop(node)
@@ -121,6 +121,6 @@ def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> N
         )
         assert "timeline-diverged" in {f.code for f in status.observe(cluster).findings if f.node == "db3"}
         for node in ("db1", "db3"):
-            rejoin.execute(cluster, node, ignore_event)
+            rejoin.rejoin(cluster, node, ignore_event)
         assert support.sql(cluster, "db3", there)
         support.await_health(cluster)

@@ -10,9 +10,9 @@ from haop.errors import ConnectionFailed, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
-from haop.model.restarts import Restarts
 from haop.model.server import Role
 from haop.model.service import Endpoint, Kind, Service, Volume
+from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.postgres import observe
 from haop.postgres.accounts import Accounts

@@ -9,8 +9,8 @@ from dotenv import dotenv_values
 
 from haop.adoption import plan
 from haop.adoption.problems import application, in_place, of_container, of_server
+from haop.adoption.record import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
 from haop.adoption.rules import Wanted, carried, decide, replaced
-from haop.adoption.types import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
 from haop.postgres.roles import matches, verifier
 
 OLD = OldContainer(

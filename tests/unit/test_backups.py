@@ -13,8 +13,7 @@ from hypothesis import strategies as st
 
 from haop.backup.choice import Scan, Target, choose, route, stretch
 from haop.backup.feature import assess
-from haop.backup.lineage import Line, living, obvious
-from haop.backup.repository import Repository, parse, parse_health
+from haop.backup.repository import Line, Repository, living, obvious, parse, parse_health
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.finding import Severity

@@ -35,9 +35,9 @@ from haop.model.diagnosis import (
 )
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
-from haop.model.restarts import Pending
+from haop.model.settings import Pending
 from haop.operations.status import Assessment
-from haop.postgres.errors import reason
+from haop.postgres.connection import reason
 from haop.project import Project, Secrets
 from haop.system.clock import SYSTEM_CLOCK
 from haop.web.config import Passwords, Redis, Web

@@ -12,8 +12,15 @@ from hypothesis import strategies as st
 
 from haop.drills import ledger as ledger_file
 from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Moment, Outcome, Page, Source, WriteTarget
-from haop.drills.measure import ClientFigures, Measurement, acknowledged_per_bucket, client_figures, measure
-from haop.drills.verdict import Result, judge
+from haop.drills.measure import (
+    ClientFigures,
+    Measurement,
+    Result,
+    acknowledged_per_bucket,
+    client_figures,
+    judge,
+    measure,
+)
 from haop.errors import HaopError
 from haop.model.config.drills import Objectives
 

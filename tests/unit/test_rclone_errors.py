@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 STAMP = "2026/01/31 12:00:00"
 

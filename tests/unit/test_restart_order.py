@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.model.restarts import Pending, Restarts
+from haop.model.settings import Pending, Restarts
 
 NODES = frozenset({"db1", "db2"})
 RAISED, LOWERED = Pending("max_connections", "100", "200"), Pending("max_worker_processes", "8", "4")

@@ -2,8 +2,8 @@
 
 import pytest
 
+from haop.system.clock import TIME_SCALE, scaled
 from haop.system.programs import run
-from haop.system.timings import TIME_SCALE, scaled
 
 
 @pytest.mark.parametrize(

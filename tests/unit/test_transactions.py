@@ -7,10 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from haop.drills.ledger import Ledger, Log, Outcome
-from haop.drills.measure import measure
-from haop.drills.transactions import Effects, effects, lists_of
-from haop.drills.verdict import judge
+from haop.drills.ledger import Effects, Ledger, Log, Outcome, effects, lists_of
+from haop.drills.measure import judge, measure
 from haop.model.config.drills import Objectives
 
 Lists = dict[int, list[int]]

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 
 @pytest.fixture

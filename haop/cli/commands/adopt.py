@@ -10,8 +10,7 @@ from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, 
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.adoption.record import Record
-    from haop.adoption.types import Adoption
+    from haop.adoption.record import Adoption, Record
 
 
 _UNDO = "to undo it, with all data written since: haop adopt --undo"
@@ -70,7 +69,7 @@ def adopt(
         raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
     from haop.adoption import adopt as operation
     from haop.adoption import plan as planning
-    from haop.adoption.types import Adoption
+    from haop.adoption.record import Adoption
     from haop.cli.output.console import ERR, OUT, Steps, print_json, warn
     from haop.model.finding import Severity
 
@@ -196,7 +195,7 @@ def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str
     """The plan as JSON, without secrets."""
     from dataclasses import asdict
 
-    from haop.adoption.types import Adoption
+    from haop.adoption.record import Adoption
 
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",

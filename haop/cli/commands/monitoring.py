@@ -37,9 +37,9 @@ def metrics(
     """
     from haop.cli.output.console import OUT
     from haop.errors import Refused
-    from haop.monitoring import dashboard as drawn
+    from haop.monitoring import metrics as drawn
     from haop.monitoring import server
-    from haop.system.resources import shipped
+    from haop.system.files import shipped
 
     if rules and dashboard:
         raise Refused("--rules and --dashboard are two files", hint="omit one of both")

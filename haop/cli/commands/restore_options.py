@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     from haop.backup.choice import Target
     from haop.backup.from_backup import Request
-    from haop.backup.lineage import Line
     from haop.backup.recovery import Recovery
+    from haop.backup.repository import Line
 
 _NAMED = "Of a haop restore-point, the newest of that name; or of a backup."
 _ACCEPT = "If WAL is damaged or missing, restore what comes before it."
@@ -89,7 +89,7 @@ def _confirm(doubt: str, *, yes: bool) -> bool:
 
 def _ask_line(found: "Sequence[Line]", *, yes: bool) -> "Line":
     """Show the lines, and ask. --yes answers only if one of them has clearly outlived the others."""
-    from haop.backup.lineage import obvious
+    from haop.backup.repository import obvious
     from haop.cli.output.console import ERR
 
     ERR.print(f"{len(found)} clusters have written to these backups:", style="yellow")

@@ -196,12 +196,12 @@ def rejoin(
     from haop.operations import rejoin as operation
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rejoin {node}")
-    plan = operation.plan(cluster, node)
+    plan = operation.plan_rejoin(cluster, node)
     decision = None
     if not dry_run:
         if plan.rewinds:
             confirm(f"{plan}. Continue?", assume=yes)
-        decision = operation.execute(cluster, node, _event_printer())
+        decision = operation.rejoin(cluster, node, _event_printer())
     if as_json:
         print_json(
             {
@@ -257,17 +257,17 @@ def rebuild(
     """
     from haop.backup.restore import plan_seed, seed_standby
     from haop.cli.output.console import ERR, OUT, Steps, print_json
-    from haop.operations import rebuild as operation
+    from haop.operations import rejoin as operation
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}", guarded=True)
-    plan = operation.plan(cluster, node)
+    plan = operation.plan_rebuild(cluster, node)
     if from_backup:
         plan += f"; {plan_seed(cluster)}"
     decision = None
     if not dry_run:
         confirm(f"{plan[0].upper()}{plan[1:]}. Continue?", assume=yes)
         try:
-            decision = operation.execute(cluster, node, Steps(), seed=seed_standby if from_backup else None)
+            decision = operation.rebuild(cluster, node, Steps(), seed=seed_standby if from_backup else None)
         except KeyboardInterrupt:
             ERR.print(f"\nunless it is a standby again, {node} has the data of before: haop status", style="yellow")
             raise

@@ -120,7 +120,7 @@ def join(ctx: typer.Context) -> None:
       haop join
     """
     from haop.cli.output.console import OUT
-    from haop.operations.join import join
+    from haop.operations.init import join
 
     host = join(load_project(ctx))
     OUT.print(f"read .env and the cluster's authority from {host}; next: haop status")

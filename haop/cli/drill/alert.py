@@ -88,7 +88,7 @@ def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertRe
     """The test alert, then those that break something."""
     from haop.cli.output.console import Steps
     from haop.drills import alerts
-    from haop.drills.verdict import Result
+    from haop.drills.measure import Result
 
     results = [alerts.drill(cluster, alerts.TEST, Steps())]
     try:
@@ -100,7 +100,7 @@ def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertRe
 
 
 def _exit(results: "Sequence[AlertResult]") -> None:
-    from haop.drills.verdict import Result
+    from haop.drills.measure import Result
 
     words = {result.word for result in results}
     if code := 3 if Result.MISSED in words else 5 if Result.INCONCLUSIVE in words else 0:

@@ -7,7 +7,7 @@ import typer
 from haop.cli import options as healing
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
-from haop.cli.drill.options import Fault, RunOptions, runs_drills
+from haop.cli.drill.run import Fault, RunOptions, runs_drills
 from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 
 app = typer.Typer(

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated, get_args
 
 import typer
 
-from haop.cli.drill.options import Fault
+from haop.cli.drill.run import Fault
 from haop.cli.options import JsonOption, load_project, open_cluster
 from haop.errors import Refused
 

@@ -8,7 +8,7 @@ from haop.model.config.spec import slot_of
 from haop.model.diagnosis import Check, Gap, Group, Results, Rule, ServerSeen, checking, error, warning
 from haop.model.server import Slot
 from haop.postgres import roles
-from haop.postgres.errors import REJECTED
+from haop.postgres.connection import REJECTED
 from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)

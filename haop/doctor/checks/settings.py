@@ -6,7 +6,7 @@ from functools import partial
 from haop.doctor.checks.static import unsafe_parameters
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Group, Results, Symptom, checking, error, info, warning
-from haop.model.restarts import AT_LEAST_THE_PRIMARYS
+from haop.model.settings import AT_LEAST_THE_PRIMARYS
 
 _check = partial(checking, Group.SERVERS)
 _LIMITS = "'hot standby is not possible because max_connections is lower than on the primary'."

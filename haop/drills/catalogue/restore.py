@@ -13,7 +13,7 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Outcome, Restoration
 from haop.drills.stage import Stage
 from haop.errors import HaopError, Refused
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK

@@ -21,8 +21,8 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
-from haop.model.restarts import Restarts
 from haop.model.service import Service
+from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.project.audit import record
 from haop.system.progress import UNSEEN, Progress

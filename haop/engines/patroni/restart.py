@@ -8,8 +8,8 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import Switchover, await_primary
 from haop.engines.primary_setup import primary_of
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.model.restarts import Restarts
 from haop.model.service import State
+from haop.model.settings import Restarts
 from haop.postgres import settings
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

@@ -17,7 +17,7 @@ from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 _ETCD = "gcr.io/etcd-development/etcd"
 ETCD_IMAGE = f"{_ETCD}:v{ETCD_VERSION}"

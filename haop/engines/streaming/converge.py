@@ -19,7 +19,7 @@ from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, NoAnswer, Unreachable, no_primary_error
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
-from haop.postgres.primary_conninfo import followed_by
+from haop.postgres.settings import followed_by
 from haop.project import guard_hold, intent
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

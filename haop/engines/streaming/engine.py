@@ -5,7 +5,8 @@ from contextlib import AbstractContextManager, nullcontext
 
 from haop.engines import nodes as verifying
 from haop.engines.base import Note, Rejoining, ignored
-from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, shutdown, sync_standbys
+from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, sync_standbys
+from haop.engines.streaming import members as shutdown
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.guard_actions import StreamingKeeper
 from haop.engines.streaming.members import Members
@@ -13,8 +14,8 @@ from haop.engines.streaming.switchover import Switchover
 from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
-from haop.model.restarts import Restarts
 from haop.model.service import Service, State
+from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
@@ -51,7 +52,7 @@ class StreamingEngine(Members):
 
     def stop(self, node: str) -> None:
         """Shut down cleanly. A failing `archive_command` does not block it."""
-        shutdown.stop(self, node)
+        shutdown.stop_cleanly(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Settings that take effect when a server starts. A server lists them only after it has reloaded its files."""

@@ -13,8 +13,8 @@ from haop.engines.streaming.salvage import salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.server import Role
 from haop.model.service import State
+from haop.model.settings import ARCHIVE
 from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, remedy, share_timeline_number
-from haop.model.sync_standby_names import ARCHIVE
 from haop.model.text import size
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection

@@ -11,7 +11,7 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, history_includes
 from haop.postgres import control, observe
-from haop.postgres.primary_conninfo import upstream_in
+from haop.postgres.settings import upstream_in
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

@@ -1,7 +1,8 @@
 """The nodes of a streaming cluster, and the steps that all changes of roles have in common."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
@@ -15,8 +16,10 @@ from haop.errors import HaopError, Refused
 from haop.model import authentication
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
+from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
+from haop.model.settings import ARCHIVE, possible
 from haop.model.status import (
     ClusterStatus,
     Reachable,
@@ -24,13 +27,12 @@ from haop.model.status import (
     no_primary_error,
     share_timeline_number,
 )
-from haop.model.sync_standby_names import ARCHIVE, possible
 from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
-from haop.postgres.primary_conninfo import pointed_at
+from haop.postgres.settings import pointed_at
 from haop.project import Project, Secrets
-from haop.runtimes.base import Data, Runtime
+from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
@@ -47,6 +49,9 @@ _STARTING = "57P03"  # cannot_connect_now
 _SCRIPT = "haop: "  # prefix of the node script's messages
 _ERRORS = {"fatal", "panic", "error"}
 _MAX_LINES = 10_000
+
+# After its shutdown checkpoint a server waits until its WAL is archived: for ever if archive_command hangs.
+_ARCHIVE_SECONDS = 5.0
 
 
 class Members(Nodes):
@@ -378,3 +383,69 @@ def exit_message(runtime: Runtime, name: str, primaries: Iterable[str]) -> str:
     """Why a node ended, and why each of these primaries ended too."""
     others = (f"; the primary {other} ended too: {exit_reason(runtime, other)}" for other in primaries)
     return f"{name} ended: {exit_reason(runtime, name)}{''.join(others)}"
+
+
+def _always(_checkpoint: Lsn) -> bool:
+    return True
+
+
+def stop_cleanly(members: Members, name: str, *, seconds: int = STOP_SECONDS) -> bool:
+    """Stop a node; see `stopped`."""
+    with stopped(members, name, seconds=seconds) as killed:
+        return killed
+
+
+@contextmanager
+def stopped(
+    members: Members,
+    name: str,
+    *,
+    seconds: int = STOP_SECONDS,
+    may_kill: Callable[[Lsn], bool] = _always,
+    is_dead: Callable[[], bool] = lambda: False,
+) -> Iterator[bool]:
+    """Stop a node. After its shutdown checkpoint its data are final: if it then only archives, it is killed.
+
+    Args:
+        members: of the cluster.
+        name: of the node.
+        seconds: the time for its shutdown.
+        may_kill: called with the position of the shutdown checkpoint; whether the server may be killed now.
+        is_dead: whether it has ended for certain, although its runtime may not know yet: that need not be waited for.
+
+    Yields:
+        Whether it was killed: WAL files on its disk may not be archived yet. The runtime has completed the stop when
+        the context ends.
+
+    Raises:
+        HaopError: it is still running.
+    """
+    final_since: float | None = None
+    dead = False
+
+    with ThreadPoolExecutor(max_workers=1, thread_name_prefix="stop") as pool:
+        stopping = pool.submit(members.runtime.stop, name, seconds=seconds)
+
+        def ended() -> bool:
+            nonlocal final_since, dead
+            dead = is_dead()
+            if dead or stopping.done():
+                return True
+            if final_since is None and (checkpoint := shutdown_checkpoint(members, name)) and may_kill(checkpoint):
+                final_since = SYSTEM_CLOCK.monotonic()
+            return final_since is not None and SYSTEM_CLOCK.monotonic() - final_since > _ARCHIVE_SECONDS
+
+        wait_until(ended, deadline=seconds + 30, pause=0.01, waiting_for=f"{name} to stop")
+        killed = not dead and not stopping.done()
+        if killed:
+            members.runtime.kill(name)
+        if not dead:
+            stopping.result()  # re-raises its exception
+        yield killed
+
+
+def shutdown_checkpoint(members: Members, name: str) -> Lsn | None:
+    """The position of the shutdown checkpoint, a primary's last WAL record; None until it has shut down cleanly."""
+    content = members.data.read(name, control.PATH)
+    control_file = control.parse(content) if content is not None else None
+    return control_file.checkpoint if control_file and control_file.clean else None

@@ -1,7 +1,7 @@
 """A streaming cluster that gives its place to another cluster, or takes it back."""
 
 from haop.engines.base import ignored
-from haop.engines.streaming import shutdown
+from haop.engines.streaming import members as shutdown
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
@@ -26,7 +26,7 @@ def retire(members: Members, progress: Progress) -> Lsn:
     if not (primary := observed.primary):
         raise HaopError("there is no primary to stop", hint="haop status")
     with progress.step(f"stop and fence {primary.name}"):
-        shutdown.stop(members, primary.name)
+        shutdown.stop_cleanly(members, primary.name)
         last = shutdown.shutdown_checkpoint(members, primary.name)
         for node in (primary, *(node for node in observed.nodes if node is not primary)):
             members.data.fence(node.name)

@@ -4,14 +4,14 @@ from collections.abc import Collection
 
 from haop.engines import nodes as verifying
 from haop.engines.base import REJOIN_SECONDS, Note, ignored
-from haop.engines.streaming import shutdown
+from haop.engines.streaming import members as shutdown
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.switchover import Switchover
 from haop.errors import HaopError, Refused
 from haop.model import external_files
-from haop.model.restarts import Restarts
 from haop.model.service import State
+from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
 from haop.postgres.connection import connected
@@ -168,7 +168,7 @@ def _stop_and_start(members: Members, name: str, progress: Progress) -> None:
     outdated = members.runtime.create(services, progress.step)
     if name in outdated:
         external_files.require_own_data(members.spec, members.observe(), {name})
-    shutdown.stop(members, name)
+    shutdown.stop_cleanly(members, name)
     if name in outdated:
         members.runtime.create(services, progress.step)
     members.runtime.start(services[name])

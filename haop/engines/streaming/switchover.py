@@ -6,7 +6,8 @@ from functools import cached_property, partial
 
 from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
 from haop.engines.nodes import choose
-from haop.engines.streaming import promotions, recovery, shutdown, sync_standbys
+from haop.engines.streaming import members as shutdown
+from haop.engines.streaming import promotions, recovery, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin

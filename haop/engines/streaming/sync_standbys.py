@@ -29,8 +29,8 @@ from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.model.server import Sender
 from haop.model.service import Endpoint, State
+from haop.model.settings import ARCHIVE, possible, quorum
 from haop.model.status import ClusterStatus, Reachable
-from haop.model.sync_standby_names import ARCHIVE, possible, quorum
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.system.clock import SYSTEM_CLOCK

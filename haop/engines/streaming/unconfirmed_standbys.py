@@ -12,7 +12,7 @@ from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.model.sync_standby_names import ARCHIVE
+from haop.model.settings import ARCHIVE
 from haop.project import Project
 from haop.system import private_files, state_file
 from haop.system.clock import SYSTEM_CLOCK

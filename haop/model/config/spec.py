@@ -15,8 +15,15 @@ from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.model.config.hosts import NO_HOSTS, PROXY, VOTER, WATCHER, HostsSpec, check_places, check_sidecars
-from haop.model.config.parameters import check_limits, check_promise, parameters_from
-from haop.model.config.sections import Compatibility, ComposeSpec, GuardSpec, notifies
+from haop.model.config.sections import (
+    Compatibility,
+    ComposeSpec,
+    GuardSpec,
+    check_limits,
+    check_promise,
+    notifies,
+    parameters_from,
+)
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.table import SpecError, Table
 

@@ -18,7 +18,8 @@ from typing import Any
 from haop import features
 from haop.docker.containers import Containers
 from haop.errors import HaopError
-from haop.model import authentication, session
+from haop.model import authentication
+from haop.model import settings as session
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
 from haop.project import STATE, Project

@@ -21,7 +21,7 @@ from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceSt
 from haop.postgres import binaries
 from haop.runtimes import fence_marker
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
-from haop.runtimes.local import exits, logs, preflight, processes
+from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
 from haop.system import pids
 from haop.system.privileges import RunAs
@@ -233,7 +233,7 @@ class LocalRuntime(Runtime):
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """From the kernel."""
         folders = {name: (self._folders.record(name), self._folders.data(name)) for name in names}
-        return exits.exits(folders, self.run_as, until)
+        return processes.exits(folders, self.run_as, until)
 
     def frozen(self, name: str) -> bool:
         """As SIGSTOP does it."""

@@ -1,0 +1,184 @@
+"""check, doctor: verify replication; find problems, explain them, and fix the safe ones."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
+from haop.errors import HaopError
+
+if TYPE_CHECKING:
+    from haop.check.results import Checked
+    from haop.model.config.spec import ClusterSpec
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from haop.doctor.examination import Examination, Treated
+    from haop.doctor.fixes import Fix
+    from haop.project import Project
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(check)
+
+
+def _url(value: str | None) -> str | None:
+    from haop.model.config.drills import usable
+
+    if value is not None and not usable(value, path=True):
+        raise typer.BadParameter(f"expected a URL such as http://127.0.0.1:8000/api/health/, not {value!r}")
+    return value
+
+
+def check(
+    ctx: typer.Context,
+    contents: Annotated[
+        bool,
+        typer.Option("--contents", help="Also compare table contents by checksum; reads every table on every node."),
+    ] = False,
+    url: Annotated[
+        str | None,
+        typer.Option(metavar="URL", callback=_url, help="Health endpoint of an application to check."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Verify replication, table contents and access on all nodes.
+
+    Each table is compared at one WAL position. Writes to the table wait until the standbys have replayed the WAL up to
+    that position, at most one second; they do not wait while the table is read. What cannot be compared is listed.
+
+    \b
+    Checks:
+      replay            every standby replays a token written on the primary, and how long that takes
+      read-only         every standby refuses writes (SQLSTATE 25006)
+      replication-role  the replication role can only replicate
+      tls               every node and every replication connection uses TLS, if the PostgreSQL build has it
+      pg_hba            every line requires scram-sha-256 or rejects, on every node
+      rows, contents    every table has the same number of rows on all nodes; with --contents, the same contents
+      others            other findings of haop status: archiving fails, an application cannot connect or write
+      application       with --url: the endpoint reports the databases correctly, and the application uses the primary
+
+    \b
+    Outcomes: ok, different, not compared (the check could not run), skipped (nothing to compare, as expected)
+    Exit codes: 0 no differences, 3 differences found, 4 no primary or two primaries, 5 some checks could not run.
+
+    \b
+    Examples:
+      haop check
+      haop check --url http://127.0.0.1:8000/api/health/
+      haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
+    """
+    from haop.check.run import check as operation
+    from haop.cli.output import check as check_table
+    from haop.cli.output import console
+    from haop.cli.output.console import Steps
+    from haop.operations.status import observe
+
+    cluster = open_cluster(ctx)
+    try:
+        _show(cluster.project.spec, operation(cluster, Steps(), contents=contents, url=url), as_json=as_json)
+    except HaopError:
+        if as_json:
+            console.print_json(check_table.no_primary_document(cluster.project.spec, observe(cluster)))
+        raise
+
+
+def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
+    """Print the result; exit with its code."""
+    from haop.check.results import Outcome
+    from haop.cli.output import check as check_table
+    from haop.cli.output import console
+
+    if as_json:
+        console.print_json(check_table.check_document(spec, checked))
+    else:
+        console.OUT.print(check_table.check(spec, checked))
+    if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
+        raise typer.Exit(code)
+
+
+def _register_doctor(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command()(doctor)
+
+
+def doctor(
+    ctx: typer.Context,
+    fix: Annotated[
+        bool, typer.Option("--fix", help="Fix what is safe to fix, then check again. Asks before it drops a slot.")
+    ] = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Find problems, and explain how to fix them.
+
+    Checks project, machine, servers and containers. Changes nothing without --fix. Also works while the cluster is
+    down: checks that cannot run are listed as not examined, with the reason, and never count as passed. Over several
+    hosts it also prints the firewall rules that each host needs.
+
+    \b
+    Columns:
+      severity  error: affects clients now, or at the next failure; warning: less than configured; info
+      code      name of the check, the same in --json
+      why       why the check matters, and where the problem was found
+      fix       what to do
+
+    \b
+    --fix changes only the following, and records each change in haop events:
+      file modes of .env and of secrets; missing lines in .gitignore; an outdated stack/ without manual edits;
+      the restart policy of a fenced container; missing slots; slots that belong to no node (asks, or --yes);
+      etcd's NOSPACE alarm
+
+    \b
+    Exit codes: 0 no errors, 3 errors, 4 no primary or two primaries.
+
+    \b
+    Examples:
+      haop doctor
+      haop doctor --fix --yes
+      haop doctor --json | jq '.checks[] | select(.outcome == "found")'
+    """
+    from haop.cli.output import doctor as doctor_report
+    from haop.cli.output.console import OUT, print_json
+    from haop.doctor.examination import examine
+    from haop.project import locks, moved
+
+    project = load_project(ctx)
+    moved.require_here(project, "doctor")
+    if fix:  # before the examination: another haop command could be changing what is examined
+        ctx.with_resource(locks.held(project, "doctor --fix"))
+    examination = examine(project)
+    examination, done = _fix(project, examination, assume=yes) if fix else (examination, ())
+    if as_json:
+        print_json(doctor_report.document(examination, done))
+    else:
+        OUT.print(doctor_report.report(examination))
+        for text in doctor_report.firewall(examination):
+            typer.echo(text)
+    raise typer.Exit(doctor_report.exit_code(examination))
+
+
+def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[Examination, Sequence[Treated]]":
+    """Apply the safe fixes and print each; returns a new examination, and the fixes."""
+    from haop.cli.output import doctor as doctor_report
+    from haop.cli.output.console import ERR
+    from haop.doctor.examination import treat
+
+    def report(treated: "Treated") -> None:
+        ERR.print(doctor_report.treated(treated), soft_wrap=True)
+
+    return treat(project, before, may=_consent(assume=assume), tell=report)
+
+
+def _consent(*, assume: bool) -> "Callable[[Fix], bool]":
+    """Decides whether a fix is applied: a fix with a question needs --yes, or a yes on a terminal."""
+    import sys
+
+    def may(fix: "Fix") -> bool:
+        if not fix.question or assume:
+            return True
+        return sys.stdin.isatty() and typer.confirm(fix.question, err=True)
+
+    return may

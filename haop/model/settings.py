@@ -1,0 +1,183 @@
+"""PostgreSQL settings that haop computes: pending restarts, its sessions' options, synchronous standbys. Pure."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+
+# A standby must have at least the primary's value of these (PostgreSQL's documentation, "Hot Standby", 27.4.3).
+AT_LEAST_THE_PRIMARYS = frozenset(
+    {
+        "max_connections",
+        "max_locks_per_transaction",
+        "max_prepared_transactions",
+        "max_wal_senders",
+        "max_worker_processes",
+    }
+)
+
+SUPERUSER = "postgres"
+
+# Every role may set these, in every supported version.
+_COMMON: Mapping[str, str] = {
+    # How values are printed and read.
+    "client_encoding": "UTF8", "DateStyle": "ISO,YMD", "IntervalStyle": "postgres", "TimeZone": "UTC",
+    "bytea_output": "hex", "extra_float_digits": "1", "standard_conforming_strings": "on",
+    "quote_all_identifiers": "off", "transform_null_equals": "off", "search_path": "pg_catalog",
+    # How statements are executed. A hot standby allows no serializable transactions.
+    "default_transaction_isolation": "read committed", "default_transaction_read_only": "off",
+    "default_transaction_deferrable": "off", "exit_on_error": "off", "role": "none",
+    "default_table_access_method": "heap", "default_tablespace": "", "local_preload_libraries": "",
+    # Timeouts: haop sets its own.
+    "statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0",
+    "idle_session_timeout": "0",
+}  # fmt: skip
+# Damaged pages must be errors, and a broken extension or trigger must not lock out the superuser.
+_SUPERUSER: Mapping[str, str] = {
+    "lc_messages": "C",
+    "zero_damaged_pages": "off",
+    "ignore_checksum_failure": "off",
+    "row_security": "on",
+    "session_replication_role": "origin",
+    "session_preload_libraries": "",
+}
+
+ARCHIVE = "haop_archive"  # the archive's name as a receiver of WAL, and that of its slot; no node can have it
+
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """A setting that was changed in the files and needs a restart."""
+
+    name: str
+    current: str
+    wanted: str
+
+    @property
+    def lowered(self) -> bool:
+        """Whether the primary must have the new value before a standby may."""
+        try:
+            return self.name in AT_LEAST_THE_PRIMARYS and int(self.wanted, 0) < int(self.current, 0)
+        except ValueError:  # such as "1e3", which PostgreSQL accepts: use the order that is always safe
+            return False
+
+    @property
+    def raised(self) -> bool:
+        """Whether a standby must have the new value before the primary may."""
+        return self.name in AT_LEAST_THE_PRIMARYS and not self.lowered
+
+    def __str__(self) -> str:
+        """The change, for a message."""
+        return f"{self.name} {self.current} → {self.wanted}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restarts:
+    """Everything that needs a restart: settings by node, and containers that were created from an older stack."""
+
+    settings: Mapping[str, tuple[Pending, ...]]
+    outdated: tuple[str, ...] = ()
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The nodes that need a restart for their settings."""
+        return tuple(name for name, pending in self.settings.items() if pending)
+
+    def of(self, name: str) -> tuple[Pending, ...]:
+        """The pending settings of one node."""
+        return self.settings.get(name, ())
+
+    @property
+    def lowers(self) -> bool:
+        """Whether a setting must be lowered on the primary before the standbys."""
+        return any(setting.lowered for pending in self.settings.values() for setting in pending)
+
+    @property
+    def waiting(self) -> frozenset[str]:
+        """All nodes and services that need a restart."""
+        return frozenset((*self.nodes, *self.outdated))
+
+    def __bool__(self) -> bool:
+        return bool(self.nodes or self.outdated)
+
+    def primary_first(self, nodes: frozenset[str]) -> bool:
+        """Whether only lowered settings are pending: then the primary is restarted first, without a switchover.
+
+        Otherwise the standbys are restarted first, then a switchover follows, so that no primary has higher limits than
+        its standbys. A standby keeps the primary's higher value until the primary is lowered.
+        """
+        pending = [setting for name in self.nodes for setting in self.settings[name]]
+        return bool(pending) and not nodes & set(self.outdated) and all(setting.lowered for setting in pending)
+
+    def summary(self) -> tuple[str, ...]:
+        """A line for each pending change."""
+        changes = {str(setting): None for name in self.nodes for setting in self.settings[name]}
+        lines = [f"{change} on {', '.join(self._nodes_with(change))}" for change in changes]
+        return (*lines, *([f"created from an older stack/: {', '.join(self.outdated)}"] if self.outdated else []))
+
+    def _nodes_with(self, change: str) -> list[str]:
+        return [name for name in self.nodes if change in map(str, self.settings[name])]
+
+
+# The settings that every session of haop sets at its start, because its statements rely on them. Pure.
+#
+# Settings in the connection string override `postgresql.conf`, ALTER DATABASE and ALTER ROLE ... SET (PostgreSQL's
+# manual, "Parameter Interaction via the Command Line"). haop sets nothing in an application's session.
+
+
+def own(major: int) -> Mapping[str, str]:
+    """The settings of a session of any of haop's roles on a server of that major version."""
+    return {**_COMMON, **({"transaction_timeout": "0"} if major >= 17 else {})}
+
+
+def superuser(major: int) -> Mapping[str, str]:
+    """The same for the superuser. From 17 on, a login event trigger may refuse sessions."""
+    return {**own(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
+
+
+def interactive(*, superuser: bool, public: bool) -> Mapping[str, str]:
+    """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
+
+    pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
+    whose own role is a superuser is not another role.
+    """
+    search_path = "public" if public else ""
+    return {"search_path": search_path, "role": "none", "local_preload_libraries": ""} if superuser else {}
+
+
+def options(settings: Mapping[str, str]) -> str:
+    r"""Settings in the format of libpq's `options` and PGOPTIONS.
+
+    >>> options({"default_transaction_isolation": "read committed", "default_tablespace": ""})
+    '-c default_transaction_isolation=read\\ committed -c default_tablespace='
+    """
+    escaped = {name: value.replace(" ", "\\ ") for name, value in settings.items()}
+    return " ".join(f"-c {name}={value}" for name, value in escaped.items())
+
+
+def quorum(names: Iterable[str]) -> str:
+    """The value that lets a commit wait for any one of these standbys; with the archive, for all of these names.
+
+    >>> quorum(["db3", "db2"])
+    'ANY 1 ("db2", "db3")'
+    >>> quorum(["haop_archive", "db2"])
+    'ANY 2 ("db2", "haop_archive")'
+    >>> quorum([])
+    ''
+    """
+    quoted = [f'"{name}"' for name in sorted(names)]
+    number = len(quoted) if f'"{ARCHIVE}"' in quoted else 1
+    return f"ANY {number} ({', '.join(quoted)})" if quoted else ""
+
+
+def possible(names: Collection[str], rank: Callable[[str], object] = str) -> frozenset[str]:
+    """The names that commits can wait for: PostgreSQL cannot wait for the archive and any one of several standbys.
+
+    >>> sorted(possible({"db2", "db3"})), sorted(possible({"db2", "db3", "haop_archive"}))
+    (['db2', 'db3'], ['db2', 'haop_archive'])
+
+    Args:
+        names: of the standbys, and the archive.
+        rank: the standby with the lowest one is taken.
+    """
+    if ARCHIVE not in names:
+        return frozenset(names)
+    return frozenset([ARCHIVE, *sorted({*names} - {ARCHIVE}, key=rank)[:1]])  # type: ignore[arg-type]
