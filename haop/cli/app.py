@@ -101,7 +101,7 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, diagnostics, diagnostics, monitoring, roles, move, logs, connect, restore, demo):
+for group in (setup, adopt, cluster, diagnostics, monitoring, roles, move, logs, connect, restore, demo):
     group.register(app)
 app.add_typer(backup.app, name="backup")
 app.add_typer(drill.app, name="drill")

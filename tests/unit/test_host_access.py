@@ -31,11 +31,11 @@ def spec(more=""):
     ('[patroni]\nallow = ["10.1.0.0/16", "10.0.0.1", "fd00::/8"]', ("samehost", *HOSTS, "10.1.0.0/16", "fd00::/8")),
 ])  # fmt: skip
 def test_only_a_file_without_allow_admits_every_address(more, networks):
-    assert admission.named(spec(more).places) == networks
+    assert admission.named(spec(more).hosts) == networks
 
 
 def test_host_names_are_not_put_into_pg_hba():
-    places = ClusterSpec.from_toml(changed("hosts", address="h1.example") | {"patroni": {"allow": []}}).places
+    places = ClusterSpec.from_toml(changed("hosts", address="h1.example") | {"patroni": {"allow": []}}).hosts
     assert admission.named(places) == ("samehost", *HOSTS[1:])
 
 
@@ -55,16 +55,16 @@ def test_new_project_allows_no_other_network(tmp_path):
     ([{"host 10.0.0.1": Entry(HOSTS, "former"), "host 10.0.0.9": ANA}], {}, {"host 10.0.0.1": Entry(HOSTS, "former")}),
 ], ids=["first", "second", "same", "moved", "host was off", "new password", "host removed"])  # fmt: skip
 def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
-    assert admission.current(admission.merged(lists, seen, spec().places, "now"), "now") == expected
+    assert admission.current(admission.merged(lists, seen, spec().hosts, "now"), "now") == expected
 
 
 def test_failed_ssh_call_removes_no_address():
     before = {"host 10.0.0.1": Entry(("10.0.0.1/32", "10.0.0.101/32"), "now"), "ana": Entry(("10.1.0.1/32",), "now")}
-    assert admission.merged([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().places, "now") == before
+    assert admission.merged([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().hosts, "now") == before
 
 
 def test_former_address_is_removed_from_pg_hba():
-    places, settings = spec("[patroni]\nallow = []").places, json.dumps({"postgresql": {"pg_hba": ["local"]}})
+    places, settings = spec("[patroni]\nallow = []").hosts, json.dumps({"postgresql": {"pg_hba": ["local"]}})
     settings = admission.applied(admission.applied(settings, {"ana": ANA}, places), {"ana": BOB}, places)
     first, *added = json.loads(settings)["postgresql"]["pg_hba"]
     assert (first, {line.split()[3] for line in added}) == ("local", {*BOB.networks})

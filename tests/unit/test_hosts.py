@@ -45,7 +45,7 @@ def changed(table: str, **values: Any) -> dict[str, Any]:
     [(("h1",), ("h1",)), (("h1", "h2", "h3"), ("h1", "h2", "h3")), (("h1", "h2", "h3", "h4"), ("h1", "h2", "h3"))],
 )
 def test_etcd_voters_are_the_largest_odd_number_of_hosts(hosts: tuple[str, ...], voters: tuple[str, ...]) -> None:
-    places = ClusterSpec.from_toml(document(*hosts)).places
+    places = ClusterSpec.from_toml(document(*hosts)).hosts
     assert places
     assert places.voters == voters
 

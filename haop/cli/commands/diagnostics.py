@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 def register(app: typer.Typer) -> None:
     """Add the command."""
     app.command()(check)
+    app.command()(doctor)
 
 
 def _url(value: str | None) -> str | None:
@@ -97,11 +98,6 @@ def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
         console.OUT.print(check_table.check(spec, checked))
     if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
         raise typer.Exit(code)
-
-
-def _register_doctor(app: typer.Typer) -> None:
-    """Add the command."""
-    app.command()(doctor)
 
 
 def doctor(
