@@ -1,5 +1,5 @@
-# A node of a cluster over several hosts: the PostgreSQL image of the user, with Patroni. Its C library, and with it the
-# order of texts, stays the same. haop passes BASE.
+# A node of a cluster over several hosts: the user's PostgreSQL image, with Patroni. The C library stays the same, and
+# so do the collations. haop passes BASE.
 ARG BASE=postgres:17
 
 # hadolint ignore=DL3006
@@ -21,8 +21,13 @@ USER 0
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY fault.py metrics.py rewind.py watch.py /opt/haop/
-RUN chmod 755 /opt/haop/rewind.py
+COPY agent/__init__.py agent/fault.py agent/metrics.py agent/rewind.py agent/watcher.py /opt/haop/haop/agent/
+# The launchers have the same paths in the image of every release.
+RUN launcher() { printf '#!/opt/patroni/bin/python\nfrom haop.agent.%s import main\nraise SystemExit(main())\n' "$1"; } \
+    && launcher fault >/opt/haop/fault.py \
+    && launcher rewind >/opt/haop/rewind.py \
+    && launcher watcher >/opt/haop/watch.py \
+    && chmod 755 /opt/haop/*.py
 ENV PATRONI_POSTGRESQL_BIN_PG_REWIND=/opt/haop/rewind.py
 USER 999
 STOPSIGNAL SIGTERM

@@ -71,8 +71,8 @@ def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str
     Raises:
         HaopError: the container is not running, or its program failed.
     """
-    look = (shipped("compose") / "patroni" / "look.py").read_text(encoding="utf-8")
-    argv = ["/opt/patroni/bin/python", "-c", look, json.dumps(places)]
+    probe = (shipped("agent") / "probe.py").read_text(encoding="utf-8")
+    argv = ["/opt/patroni/bin/python", "-c", probe, json.dumps(places)]
     with translated(f"examine the network from {service}"):
         done = run_inside(containers.client, containers.id(service), argv)
     if done.code:

@@ -336,7 +336,7 @@ def _await(cluster: Cluster, alert: str, status: str, since: datetime, seconds: 
 
 
 def _messages(cluster: Cluster, alert: str, status: str, since: datetime) -> Iterator[Told]:
-    """From the log of compose/monitoring/monitor.py."""
+    """From the log of haop/agent/monitor.py."""
     for line in cluster.runtime.logs([Monitoring.name], since=since):
         if line.is_decision:
             with suppress(ValueError):  # it says other things, too

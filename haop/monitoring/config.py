@@ -13,7 +13,7 @@ from haop.model.service import Service, Volume
 from haop.system.files import built, shipped
 
 PORT = 9090
-# Further ports on its host's loopback, from its own on; compose/monitoring/monitor.py has them, too.
+# Further ports on its host's loopback, from its own on; haop/agent/monitor.py has them, too.
 GATHERED, PORTS = 3, 4  # what the watcher of a host says; how many there are before those of the exporters
 SOCKET = "metrics/socket"  # where the guard answers, in `.haop`
 _USER = "9090"  # that of compose/monitoring/Dockerfile
@@ -57,7 +57,11 @@ class Monitoring(Sidecar):
 
     def service(self, around: Surroundings) -> Service:
         """The service; the addresses for alerts are in a file that only it can read."""
-        folder, rules = shipped("compose") / self.name, shipped("templates") / "alerts.yml"
+        files = {
+            f"{self.name}/Dockerfile": shipped("compose") / self.name / "Dockerfile",
+            f"{self.name}/alerts.yml": shipped("templates") / "alerts.yml",
+            **{f"{self.name}/agent/{name}": shipped("agent") / name for name in ("__init__.py", "monitor.py")},
+        }
         secrets = {"addresses": around.secrets.get(ADDRESSES, "")}
         if not around.apart:  # on one machine the guard sends it
             secrets["heartbeat"] = around.secrets.get(HEARTBEAT, "")
@@ -70,17 +74,13 @@ class Monitoring(Sidecar):
         nodes = (f"{name}={place}" for name, place in zip(around.nodes, around.places, strict=True))
         return Service(
             name=self.name,
-            image=built("haop-monitoring", folder / "Dockerfile", folder / "monitor.py", rules),
+            image=built("haop-monitoring", *files.values()),
             build=f"./{self.name}",
             script="monitoring.sh",
             port=self.port,
             listens_on=PORT,
             user=_USER,
-            files={
-                f"{self.name}/Dockerfile": folder / "Dockerfile",
-                f"{self.name}/monitor.py": folder / "monitor.py",
-                f"{self.name}/alerts.yml": rules,
-            },
+            files=files,
             folders={"../.haop/metrics": "/guard"} if around.apart else {},
             environment={
                 "HAOP_CLUSTER": around.cluster,

@@ -13,7 +13,7 @@ from haop.project import Secrets
 
 
 def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """What compose/patroni/metrics.py needs, if there is a Prometheus."""
+    """The settings of haop/agent/metrics.py, if there is a Prometheus."""
     if not isinstance(monitoring := spec.sidecars.get(Monitoring.name), Monitoring):
         return {}
     archive = spec.sidecars.get(Archive.name)

@@ -1,18 +1,17 @@
 """Each alert fires when it should, and none fires on a healthy cluster; checked with promtool."""
 
 import re
-import runpy
 import shutil
 import subprocess
-import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
 import yaml
 from apprise.plugins.custom_json import NotifyJSON
 
+from haop.agent import monitor
 from haop.monitoring.metrics import METRICS
 from haop.system.files import shipped
 from tests.conftest import REQUIRED
@@ -123,7 +122,7 @@ def test_stopped_pooler_fires_an_alert(tmp_path: Path) -> None:
 
 def test_every_alert_is_tested_and_uses_existing_metrics() -> None:
     assert {*FAULTS} == {*ALERTS}
-    known = {metric.name for metric in METRICS} | {"haop_alert_test"}  # compose/monitoring/monitor.py adds it
+    known = {metric.name for metric in METRICS} | {"haop_alert_test"}  # haop/agent/monitor.py adds it
     for name, rule in ALERTS.items():
         assert {*re.findall(r"haop_\w+", rule["expr"])} <= known, name
 
@@ -141,11 +140,9 @@ def test_alert_description_has_a_remedy_and_no_link(name: str) -> None:
 @pytest.mark.quick
 @pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # a plugin of Apprise imports it
 def test_the_monitor_sends_the_remedy_as_the_body(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "bcrypt", ModuleType("bcrypt"))  # only the monitor's image has bcrypt
-    for name, value in {"HAOP_PORT": "9090", "HAOP_NODES": "", "HAOP_CLUSTER": "shop"}.items():
-        monkeypatch.setenv(name, value)
-    monitor = runpy.run_path(str(shipped("compose") / "monitoring" / "monitor.py"))["tell"].__globals__
-    monitor["SECRETS"] = monitor["STATE"] = tmp_path
+    monkeypatch.setenv("HAOP_CLUSTER", "shop")
+    for name, value in {"SECRETS": tmp_path, "STATE": tmp_path, "POOL": ThreadPoolExecutor()}.items():
+        monkeypatch.setattr(monitor, name, value)
     (tmp_path / "addresses").write_text("json://127.0.0.1/")
     sent = []
     monkeypatch.setattr(NotifyJSON, "notify", lambda _self, title, body, **_: sent.append((title, body)) or True)
@@ -156,9 +153,9 @@ def test_the_monitor_sends_the_remedy_as_the_body(tmp_path: Path, monkeypatch: p
         "annotations": rule["annotations"],
         "labels": {"alertname": rule["alert"], **rule["labels"]},
     }
-    with monitor["POOL"]:
-        assert monitor["tell"](alert)
-        assert monitor["tell"](alert | {"status": "resolved"})
+    with monitor.POOL:
+        assert monitor.notify(alert)
+        assert monitor.notify(alert | {"status": "resolved"})
     assert sent == [
         ("shop: The guard has been paused for an hour", rule["annotations"]["description"]),
         ("shop: no longer seen: The guard has been paused for an hour", "The alert has ended."),

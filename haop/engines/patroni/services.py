@@ -26,7 +26,7 @@ _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_BUILT = ("Dockerfile", "requirements.txt", "fault.py", "metrics.py", "rewind.py", "watch.py")
+_AGENT = ("__init__.py", "fault.py", "metrics.py", "rewind.py", "watcher.py")  # the files of haop/agent/ in the image
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
@@ -161,13 +161,14 @@ def _programs(spec: ClusterSpec) -> str:
 
 def _image(spec: ClusterSpec) -> dict[str, Any]:
     """What the image is built from, and a name that changes with it."""
-    folder = shipped("compose") / "patroni"
-    inputs = "".join((folder / name).read_text(encoding="utf-8") for name in _BUILT) + node_image(spec)
+    files = {f"patroni/{name}": shipped("compose") / "patroni" / name for name in ("Dockerfile", "requirements.txt")}
+    files |= {f"patroni/agent/{name}": shipped("agent") / name for name in _AGENT}
+    inputs = "".join(file.read_text(encoding="utf-8") for file in files.values()) + node_image(spec)
     return {
         "image": f"haop-patroni:{spec.postgres}-{hashlib.sha256(inputs.encode()).hexdigest()[:12]}",
         "build": "patroni",
         "arguments": {"BASE": node_image(spec)},
-        "files": {f"patroni/{name}": folder / name for name in _BUILT},
+        "files": files,
     }
 
 

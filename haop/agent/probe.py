@@ -1,6 +1,7 @@
-"""What a node sees from its container: which services of the other hosts it reaches, and what its image consists of.
+"""Probes a node's container for `haop doctor`: round trips to the other hosts, installed packages, and the watchdog.
 
-haop passes this text to the container's Python, with the services as JSON: name to host and port.
+This file is in no image. haop passes its text to `python -c` in the container, so it imports only the standard library.
+The argument is JSON: the host and port of each service, by name.
 """
 
 import json
@@ -13,19 +14,19 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-SECONDS, ATTEMPTS = 2.0, 3
+TIMEOUT_SECONDS, ATTEMPTS = 2.0, 3
 WATCHDOG = Path("/dev/watchdog")
 FIRST_WATCHDOG = (10, 130)  # the kernel's Documentation/admin-guide/devices.txt
 
 
-def reach(place: tuple[str, int]) -> float | str:
-    """The seconds that a connection takes, which is one round trip: the shortest of some. Or the reason for none."""
+def round_trip(address: tuple[str, int]) -> float | str:
+    """The shortest time of a TCP handshake in seconds, or the error message if a connection fails."""
     trips = []
     try:
         for _ in range(ATTEMPTS):
-            begun = time.monotonic()
-            socket.create_connection(place, SECONDS).close()
-            trips.append(time.monotonic() - begun)
+            started = time.monotonic()
+            socket.create_connection(address, TIMEOUT_SECONDS).close()
+            trips.append(time.monotonic() - started)
     except OSError as error:
         return error.strerror or str(error)
     return min(trips)
@@ -38,7 +39,7 @@ def packages() -> dict[str, str]:
     return dict(line.split(" ", 1) for line in listed.splitlines())
 
 
-def watchdog() -> str:
+def watchdog_state() -> str:
     """The state of the watchdog device, which is not opened: that would arm it."""
     if not WATCHDOG.exists():
         return "missing"
@@ -49,18 +50,19 @@ def watchdog() -> str:
     if number != FIRST_WATCHDOG and kind != "watchdog":
         return "other"
     for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has exited
             if any(file.resolve() == WATCHDOG for file in (process / "fd").iterdir()):
                 return "armed"
     return "idle"
 
 
 def main() -> None:
-    """Print all that as JSON."""
+    """Print the results as JSON."""
     services = json.loads(sys.argv[1])
     with ThreadPoolExecutor(len(services) or 1) as pool:
-        reached = dict(zip(services, pool.map(reach, map(tuple, services.values())), strict=True))
-    json.dump({"reached": reached, "packages": packages(), "watchdog": watchdog()}, sys.stdout)
+        reached = dict(zip(services, pool.map(round_trip, map(tuple, services.values())), strict=True))
+    json.dump({"reached": reached, "packages": packages(), "watchdog": watchdog_state()}, sys.stdout)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,165 @@
+"""Deletes Patroni's leader key when the primary's container on this host has exited, and defragments etcd.
+
+Patroni waits until the leader key in etcd expires: 20 s. This host's Docker knows at once that the container has
+exited, with every process in it, and that it will not be restarted. Only then is the key deleted, and the other nodes
+elect a primary at once. If Docker or etcd does not answer, the key expires as usual.
+"""
+
+import json
+import logging
+import signal
+import sys
+import time
+from base64 import b64decode
+from pathlib import Path
+from threading import Thread
+from typing import NotRequired, TypedDict
+
+import docker
+import requests
+from docker.models.containers import Container
+
+from haop.agent import metrics
+from haop.agent.metrics import Document, encoded
+
+FILES = Path("/etc/haop")
+SERVICE = "com.docker.compose.service"
+LOG = logging.getLogger("haop")
+UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
+INTERVAL_SECONDS, DEFRAGMENT_SECONDS = 600, 60
+
+
+class Settings(TypedDict):
+    """The content of watch.json."""
+
+    project: str  # of Compose
+    nodes: list[str]  # the services of this host's nodes
+    etcd: list[str]  # the URL of each member
+    key: str  # Patroni's leader key
+    metrics: NotRequired[metrics.Settings]  # only with [monitoring]
+
+
+class Watcher:
+    """Watches the nodes of one host."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.nodes = settings["nodes"]
+        self.project = f"com.docker.compose.project={settings['project']}"
+        self.etcd = settings["etcd"]
+        self.key = encoded(settings["key"])
+        self.docker = docker.from_env()
+        self.session = requests.Session()
+        self.session.trust_env = False  # Docker passes proxy variables to containers
+        self.session.cert = (str(FILES / "node.crt"), str(FILES / "node.key"))
+        self.session.verify = str(FILES / "ca.crt")
+
+    def run(self) -> None:
+        """Check every container, then each container that dies."""
+        since = time.time()
+        for container in self.docker.containers.list(all=True, filters={"label": self.project}):
+            self.check(container)
+        filters = {"type": "container", "event": "die", "label": self.project}
+        # Docker takes fractions of a second; the type stubs do not know that.
+        for event in self.docker.events(decode=True, since=since, filters=filters):  # type: ignore[call-overload]
+            self.check(self.docker.containers.get(event["Actor"]["ID"]))
+
+    def check(self, container: Container) -> None:
+        """Release the leader key if this container is the primary's and has exited."""
+        name = container.labels.get(SERVICE, "")
+        if name in self.nodes and has_exited(container):
+            self.release_leader_key(name)
+
+    def release_leader_key(self, name: str) -> None:
+        """Read the leader key, then prove that this node has exited, then delete that revision of the key.
+
+        This process may stall at any point, and the node may start meanwhile. If it starts before the proof, the proof
+        fails. If it starts later, its Patroni writes the key with a new lease, and the revision differs.
+        """
+        found = self.etcd_kv("range", {"key": self.key}).get("kvs")
+        if not found or b64decode(found[0]["value"]).decode() != name:
+            return
+        containers = self.docker.containers.list(all=True, filters={"label": [self.project, f"{SERVICE}={name}"]})
+        if not containers or not all(map(has_exited, containers)):
+            return
+        same = {"key": self.key, "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
+        delete = {"request_delete_range": {"key": self.key}}
+        if self.etcd_kv("txn", {"compare": [same], "success": [delete]}).get("succeeded"):
+            LOG.warning("the container of the leader %s has ended: its key is deleted", name)
+
+    def execute(self, service: str, *command: str, user: str = "") -> str:
+        """Run a command in the container of a service, and return its standard output."""
+        container = self.docker.containers.list(filters={"label": [self.project, f"{SERVICE}={service}"]})[0]
+        output = container.exec_run(list(command), user=user, stderr=False).output
+        assert isinstance(output, bytes), "only a stream is an iterator"
+        return output.decode()
+
+    def etcd_kv(self, method: str, document: Document) -> Document:
+        """Send a request of the KV API to the first etcd member that answers; empty if no member does."""
+        for url in self.etcd:
+            try:
+                return self.etcd_post(url, f"kv/{method}", document)
+            except requests.RequestException as error:
+                LOG.info("%s: %s", url, error)
+        return {}
+
+    def etcd_post(self, url: str, method: str, document: Document, seconds: float = 1) -> Document:
+        """Send a request to the gRPC gateway of one etcd member."""
+        answer = self.session.post(f"{url}/v3/{method}", json=document, timeout=seconds)
+        answer.raise_for_status()
+        return dict(answer.json())
+
+
+def has_exited(container: Container) -> bool:
+    """Whether the container had exited when it was inspected, and Docker was not going to restart it."""
+    state = container.attrs["State"]
+    return state["Status"] == "exited" and not state["Restarting"]
+
+
+def defragment(watcher: Watcher, lock: str) -> None:
+    """Shrink the files of etcd's members: compaction frees pages, but the quota counts the whole file.
+
+    A member is unavailable while it is defragmented. So all members must answer before each step, and only the watcher
+    that acquires the key `lock` does the work. Any error aborts the round.
+    """
+
+    def fragmented() -> list[str]:
+        found = {url: watcher.etcd_post(url, "maintenance/status", {}) for url in watcher.etcd}
+        sizes = {url: (int(each["dbSize"]), int(each["dbSizeInUse"])) for url, each in found.items()}
+        return [url for url, (size, used) in sizes.items() if size - used > max(UNUSED_BYTES, used)]
+
+    if not (due := fragmented()):
+        return
+    lease = watcher.etcd_post(due[0], "lease/grant", {"TTL": INTERVAL_SECONDS})["ID"]
+    free = {"key": lock, "target": "VERSION", "result": "EQUAL", "version": 0}
+    take = {"request_put": {"key": lock, "lease": lease}}
+    if watcher.etcd_post(due[0], "kv/txn", {"compare": [free], "success": [take]}).get("succeeded"):
+        for url in due:
+            if url in fragmented():
+                watcher.etcd_post(url, "maintenance/defragment", {}, DEFRAGMENT_SECONDS)
+
+
+def defragment_forever(settings: Settings) -> None:
+    """Check etcd's files at the start, and then every ten minutes."""
+    while True:
+        try:
+            defragment(Watcher(settings), encoded(f"/haop-defragment/{settings['project']}"))
+        except (docker.errors.DockerException, requests.RequestException, OSError, LookupError, ValueError) as error:
+            LOG.info("defragmentation: %s", error)  # `haop status` reports a member that does not answer
+        time.sleep(INTERVAL_SECONDS)
+
+
+def main() -> None:
+    """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
+    form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
+    logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
+    settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
+    Thread(target=defragment_forever, args=(settings,), daemon=True).start()
+    if "metrics" in settings:
+        metrics.start(lambda: Watcher(settings), settings["metrics"])
+    while True:
+        try:
+            Watcher(settings).run()
+        except (docker.errors.DockerException, requests.RequestException, OSError, ValueError) as error:
+            LOG.warning("%s", error)
+        time.sleep(1)
