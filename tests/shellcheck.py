@@ -17,10 +17,11 @@ from haop.monitoring.config import Monitoring
 from haop.operations.init import InitOptions, initialise
 from haop.pooler.config import Pooler
 from haop.project import Project, load
+from haop.system.files import shipped, sources
 from haop.web.config import Redis
 
 ROOT = Path(__file__).parent.parent
-TEMPLATES = ROOT / "templates"
+TEMPLATES = shipped("templates")
 SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(), Redis(), Monitoring())
 
 
@@ -64,12 +65,10 @@ def rendered(folder: Path) -> list[Path]:
     return list(files.values())
 
 
-def unrendered(names: Collection[str], templates: Path = TEMPLATES) -> set[str]:
+def unrendered(names: Collection[str]) -> set[str]:
     """The templates of scripts that are neither among these scripts nor included by one of them."""
-    seen = [path for name in names if (path := templates / f"{name}.j2").exists()]
-    for path in seen:
-        seen += [templates / name for name in re.findall(r"\{%-? include ['\"](.+?)['\"]", path.read_text())]
-    return {path.name for path in templates.rglob("*.sh*") if path not in seen}
+    seen = sources(*(f"{name}.j2" for name in names if (TEMPLATES / f"{name}.j2").exists()))
+    return {str(path.relative_to(TEMPLATES)) for path in TEMPLATES.rglob("*.sh*") if path not in seen}
 
 
 def checked_in() -> list[Path]:

@@ -21,7 +21,7 @@ from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Endpoint, Service
-from haop.system.files import built, shipped
+from haop.system.files import built, shipped, sources
 
 INNER_PORT = 5432
 _USER = "65534"  # templates/endpoint/endpoint.sh.j2 has it, too
@@ -75,7 +75,7 @@ class PrimaryEndpoint(Sidecar):
         secrets = {"nodes": "".join(nodes), "password": f"{around.secrets['MONITOR_PASSWORD']}\n"}
         secrets |= {"ca.crt": around.authority} if around.authority else {}
         secrets |= {"passfile": _passfile(around)} if self.guest_of else {}
-        dockerfile, scripts = shipped("compose") / "endpoint" / "Dockerfile", shipped("templates") / "endpoint"
+        dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         own = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
             name=self.name,
@@ -104,7 +104,7 @@ class PrimaryEndpoint(Sidecar):
                 "HAOP_WAIT": str(WAIT_SECONDS),
                 "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
                 # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("endpoint", scripts / "endpoint.sh.j2", scripts / "follow.lua.j2"),
+                "HAOP_SCRIPT": built("endpoint", *sources("endpoint/endpoint.sh.j2", "endpoint/follow.lua.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
         )

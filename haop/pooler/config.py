@@ -10,7 +10,7 @@ from haop.model.authentication import POOLER, derived_password
 from haop.model.config.sidecar import Sidecar, Surroundings
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
-from haop.system.files import built, shipped
+from haop.system.files import built, shipped, sources
 
 PORT = 6432
 READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler.sh.j2 has it, too
@@ -93,7 +93,7 @@ class Pooler(Sidecar):
                 "HAOP_DATABASE": around.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
                 # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("pooler.sh", shipped("templates") / "pooler.sh.j2"),
+                "HAOP_SCRIPT": built("pooler.sh", *sources("pooler.sh.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             stop_signal="SIGINT",

@@ -3,6 +3,7 @@
 import errno
 import hashlib
 import os
+import re
 import stat
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -152,6 +153,13 @@ def shipped(folder: str) -> Path:
     """A folder of the installed package, or of the checkout that an editable installation points to."""
     inside = Path(__file__).parents[1] / folder
     return inside if inside.is_dir() else Path(__file__).parents[2] / folder
+
+
+def sources(*templates: str) -> list[Path]:
+    """The files of these templates, and the plain shell files that they include."""
+    folder = shipped("templates")
+    texts = "".join((folder / name).read_text(encoding="utf-8") for name in templates)
+    return [folder / name for name in (*templates, *re.findall(r"'([\w/]+\.sh)'", texts))]
 
 
 def built(name: str, *files: Path, base: str = "") -> str:

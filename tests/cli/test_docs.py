@@ -167,7 +167,8 @@ def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
         str(path.relative_to(shellcheck.TEMPLATES)).removesuffix(".j2")
         for path in shellcheck.TEMPLATES.rglob("*.sh.j2")
     }
-    assert shellcheck.unrendered(scripts - {"pooler.sh", "common.sh"}) == {"pooler.sh.j2"}, "others include common.sh"
+    missed = shellcheck.unrendered(scripts - {"pooler.sh"})
+    assert {name for name in missed if not name.startswith("pooler/")} == {"pooler.sh.j2"}, "others include common.sh"
 
 
 @pytest.mark.parametrize("page", SOURCE_PAGES, ids=lambda page: page.name)

@@ -1,8 +1,4 @@
-say() {  # level, text: in the format of PostgreSQL's log
-    stamp=$(date -u '+%Y-%m-%d %H:%M:%S.%3N')
-    case $stamp in *N | *.) stamp=${stamp%.*}.999 ;; esac  # a date without milliseconds
-    printf '%s UTC [%s] %s:  haop: %s\n' "$stamp" "$$" "$1" "$2"
-}
+# --- Functions of several scripts.
 
 # For what this script leaves in the background. Until its parent has waited for it, a process that was killed gets signals.
 is_running() { [ -e "/proc/$$/exe" ]; }

@@ -1,0 +1,10 @@
+# --- The commands.
+
+action=${1:-copy}
+if [ "$#" -gt 0 ]; then shift; fi
+case $action in
+    copy) mkdir -p "$state"; rm -rf "${state:?}"/*; connect; copy ;;
+    list | fetch | fetch_rest) beside_service; connect; "$action" "$@" ;;
+    discard) discard ;;
+    *) refuse "unknown command: $action" ;;
+esac

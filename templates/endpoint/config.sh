@@ -1,0 +1,48 @@
+# --- HAProxy's configuration.
+
+# The servers see only this address, so what pg_hba.conf would refuse is refused here.
+sources() {
+    echo "127.0.0.0/8 $HAOP_ALLOW"
+    if [ -z "$in_container" ]; then return; fi
+    # The networks of this container, as "samenet" there. The kernel prints the lowest byte first.
+    while read -r _ network gateway _ _ _ _ mask _; do
+        if [ "$gateway" = 00000000 ] && [ "$mask" != 00000000 ]; then echo "$(dotted "$network")/$(dotted "$mask")"; fi
+    done </proc/net/route
+}
+
+dotted() { echo "$((0x$1 & 255)).$((0x$1 >> 8 & 255)).$((0x$1 >> 16 & 255)).$((0x$1 >> 24))"; }
+
+configure() {
+    cat <<CONFIG
+global
+    maxconn $HAOP_CONNECTIONS
+    no strict-limits
+    noreuseport
+    nbthread 1
+    lua-load follow.lua
+
+listen nodes
+    mode tcp
+$(for address in $HAOP_BIND; do echo "    bind $address:$HAOP_PORT"; done)
+    ${HAOP_SOCKET:+bind unix@$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT mode 666}
+    # Clients of the socket have no address, which "0.0.0.0/0" does not match.
+    acl admitted src $(sources | tr '\n' ' ')
+    tcp-request connection reject if { src 0.0.0.0/0 } !admitted
+    tcp-request inspect-delay $((HAOP_WAIT + 5))s
+    tcp-request content lua.await_server
+    tcp-request content reject unless { var(txn.has_server) -m found }
+    # No limit for idle sessions. Keepalives find dead clients, as in postgresql.conf.
+    option clitcpka
+    clitcpka-idle 30s
+    clitcpka-intvl 5s
+    clitcpka-cnt 4
+    option srvtcpka
+    # A connection may be let through just before its server is known to be gone. It is tried again after this time, and then
+    # comes back here to wait.
+    timeout connect 50ms
+    retries 200
+    option redispatch 1
+    server-template node 64 127.0.0.1:$HAOP_PORT disabled
+    server wait 127.0.0.1:$HAOP_PORT backup
+CONFIG
+}

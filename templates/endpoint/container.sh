@@ -1,0 +1,27 @@
+# --- In a container: root copies the secrets, then switches to the user of HAProxy.
+
+# In place of an adopted service, the secrets are in a folder that only root can enter. The password file is for psql in
+# `docker compose exec`, as root or as postgres; HAProxy's user cannot read it.
+copy_secrets() {
+    for file in nodes password ca.crt passfile; do
+        if cmp -s "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/$file"; then continue; fi
+        if [ "$file" = passfile ]; then owner=postgres; else owner=65534; fi
+        cp "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/.new" && chmod 0600 "$HAOP_SECRETS/.new" &&
+            chown "$owner" "$HAOP_SECRETS/.new" && mv "$HAOP_SECRETS/.new" "$HAOP_SECRETS/$file" || return 1
+    done
+}
+
+if [ "$(id -u)" = 0 ] && [ "${1:-serve}" = serve ]; then
+    # A second project of the same files, as for tests, used to get an empty database of its own.
+    if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
+        say FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: start another project without haop's lines; if it was renamed, change the name in those lines" >&2
+        exit 78
+    fi
+    mkdir -p "$HAOP_SECRETS"
+    chmod 0755 "$HAOP_SECRETS"
+    copy_secrets
+    while sleep 2; do copy_secrets || true; done &
+    if command -v gosu >/dev/null; then exec gosu 65534:65534 sh "$0"; fi
+    if command -v su-exec >/dev/null; then exec su-exec 65534:65534 sh "$0"; fi
+    exec setpriv --reuid=65534 --regid=65534 --clear-groups sh "$0"
+fi

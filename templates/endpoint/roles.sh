@@ -1,0 +1,61 @@
+# --- A session on each node, which writes the node's role to a file for follow.lua.
+
+# Reports ten times a second, and each change at once. A standby that has lost its primary may be promoted at any moment, so
+# it is looked at more often for a while. Each COMMIT lets vacuum go on.
+watch="DO \$\$DECLARE is_now text; was text; beat int := 0; changed timestamptz; reported timestamptz; BEGIN LOOP
+is_now := CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0'
+WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8)
+WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby 0' ELSE 'alone 0' END;
+IF is_now IS DISTINCT FROM was THEN was := is_now; changed := now(); reported := 'epoch'; END IF;
+IF now() - reported > '90 ms' THEN beat := beat % 1000 + 1; reported := now();
+RAISE INFO 'role: % % % %', is_now, host(inet_server_addr()), inet_server_port(), beat; END IF;
+PERFORM pg_sleep(CASE WHEN is_now LIKE 'primary%' THEN 0.1 WHEN is_now LIKE 'alone%' AND now() - changed < '10 s' THEN 0.003 ELSE 0.025 END);
+COMMIT; END LOOP; END\$\$"
+
+ask() {  # host, port, statement
+    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "${bin}psql" -XAtqw -v VERBOSITY=terse -c "$3" \
+        -d "host=$1 port=$2 user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
+        keepalives_idle=2 keepalives_interval=1 keepalives_count=3$(verified)"
+}
+
+record() {  # the file of a node, its name; the input is what psql prints. Prints the error that ended it
+    role='' error=''
+    while read -r line && is_running; do
+        case $line in
+            *' role: '*) role=${line#* role: } error='' report=$role ;;
+            *) error=${error:-$line} report=gone ;;  # a warning, as of a changed collation, is followed by the next report
+        esac
+        echo "$2 $report" >"$1" || true
+    done
+    echo "$2 gone" >"$1" || true
+    case $role in primary*) resume ;; esac
+    printf '%s' "$error"
+}
+
+follow() {  # the file of a node, its name
+    failures=0 problem=
+    while is_running; do
+        place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
+        if [ "$place" ]; then
+            begun=$(date +%s)
+            why=$(ask "${place% *}" "${place#* }" "$watch" 2>&1 | record "$@") || true
+            if [ "$why" != "$problem" ]; then say LOG "no session on $2: $why"; fi
+            if [ "$(($(date +%s) - begun))" -gt 3 ]; then failures=0 problem=; else failures=$((failures + 1)) problem=$why; fi
+        fi
+        # Each attempt takes processor time from a promotion.
+        if [ "$place" ] && [ "$failures" -lt 40 ]; then sleep 0.25; else sleep 1; fi
+    done
+}
+
+follow_all() {  # also the nodes that `haop up` adds: a restart would end the sessions of all clients
+    known=' ' count=0
+    while is_running; do
+        while read -r name _; do
+            case $known in *" $name "*) continue ;; esac
+            known="$known$name " count=$((count + 1))
+            echo "$name gone" >"$HAOP_STATE/$count"
+            follow "$HAOP_STATE/$count" "$name" </dev/null &
+        done <"$HAOP_SECRETS/nodes"
+        sleep 1
+    done
+}

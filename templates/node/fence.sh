@@ -1,0 +1,45 @@
+# --- The fence marker and the seal of fenced data.
+
+mark() {  # text: replaces the fence marker atomically
+    printf '%s\n' "$1" >"$fence.new"
+    mv "$fence.new" "$fence"
+    flush "$fence"
+}
+
+# Removes the seal of fenced data: a line in the settings that stops PostgreSQL from starting, and a file that explains
+# it.
+unseal() {
+    if grep -q "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf" 2>/dev/null; then
+        sed "/^include 'FENCED by haop/d" "$PGDATA/postgresql.auto.conf" >"$PGDATA/postgresql.auto.conf.new"
+        mv "$PGDATA/postgresql.auto.conf.new" "$PGDATA/postgresql.auto.conf"
+    fi
+    rm -f "$PGDATA/$sealed"
+}
+
+seal_again() {
+    if [ "$seal" ] && ! grep -q "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf"; then
+        printf '%s\n' "$seal" >>"$PGDATA/postgresql.auto.conf"
+        echo "haop rebuild $HAOP_NODE" >"$PGDATA/$sealed"
+    fi
+}
+
+strand() {  # reason: marks the node, so that only a rebuild can make it a standby
+    why="cannot follow $primary on timeline $primary_timeline: $1; a fresh clone is needed: haop rebuild $HAOP_NODE"
+    mark stranded
+    printf '%s\n' "$why" >"$fence.why" || true  # Docker may restart this script again and again
+    seal_again
+    refuse "$why"
+}
+
+# Sets marker, the text of the fence marker. Refuses to start if the marker forbids it.
+read_marker() {
+    marker=$(cat "$fence" 2>/dev/null || true)
+    case $marker in
+        fenced) refuse "fenced: another node was promoted; make this node a standby: haop rejoin $HAOP_NODE" ;;
+        rewinding) refuse "an interrupted pg_rewind left $PGDATA unusable: haop rebuild $HAOP_NODE" ;;
+        damaged) refuse "fenced: another node was promoted, and the WAL here is damaged; a fresh clone is needed: haop rebuild $HAOP_NODE" ;;
+        stranded) refuse "$(cat "$fence.why" || echo "its data can neither follow nor be rewound: haop rebuild $HAOP_NODE")" ;;
+        rejoin | reinstate | restored | rebuild | 'rebuild '*) ;;
+        *) if [ -e "$fence" ]; then refuse "fenced: $fence has an unknown text; make this node a standby: haop rejoin $HAOP_NODE"; fi ;;
+    esac
+}

@@ -1,0 +1,32 @@
+# --- SQL that creates the roles and the application's database.
+
+literal() { printf "'%s'" "$(printf '%s' "$1" | sed "s/'/''/g")"; }
+
+account() {  # purpose, name, password: for roles.sql
+    printf "SELECT set_config('haop.%s', %s, false), set_config('haop.%s_verifier', %s, false);\n" \
+        "$1" "$(literal "$2")" "$1" "$(literal "$3")"
+}
+
+password_of() {  # role: the text after the fourth colon in the password file, unescaped
+    awk -F: -v user="$1" '$4 == user { sub(/^[^:]*:[^:]*:[^:]*:[^:]*:/, ""); print; exit }' "$HAOP_SECRETS/passfile" |
+        sed 's/\\\(.\)/\1/g'
+}
+
+accounts() {
+    printf "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;\n"
+    printf "SET log_error_verbosity = 'terse';\n"  # no CONTEXT: it would show the statement with the password
+    account owner "$database_owner" "$(cat "$HAOP_SECRETS/owner_password")"
+    account replication "$HAOP_REPLICATION_USER" "$(password_of "$HAOP_REPLICATION_USER")"
+    account rewind "$HAOP_REWIND_USER" "$(password_of "$HAOP_REWIND_USER")"
+    account monitor "$HAOP_MONITOR_USER" "$(password_of "$HAOP_MONITOR_USER")"
+}
+
+database() {
+    if [ "$POSTGRES_DB" = postgres ]; then
+        printf ';\nALTER DATABASE postgres OWNER TO "%s";\n' "$database_owner"  # initdb has created it
+        return
+    fi
+    printf ';\nCREATE DATABASE "%s" OWNER "%s";\n' "$POSTGRES_DB" "$database_owner"
+    printf 'REVOKE ALL ON DATABASE "%s" FROM PUBLIC;\n' "$POSTGRES_DB"
+    printf 'GRANT CONNECT ON DATABASE "%s" TO "%s";\n' "$POSTGRES_DB" "$HAOP_MONITOR_USER"
+}

@@ -1,0 +1,126 @@
+# --- Making a former primary a standby, with pg_rewind.
+
+rewind() {  # an additional option of pg_rewind; the marker stays until its files are flushed
+    "${bin}pg_rewind" "$1" ${on_linux:+--no-sync} -D "$PGDATA" --config-file="$(config_of "$PGDATA")" \
+        --source-server="$(conninfo "$primary_host" "$primary_port" "$HAOP_REWIND_USER") dbname=postgres"
+}
+
+# Tests pg_rewind before it changes anything. If the primary does not answer, the next start tries again. If the primary
+# answers and pg_rewind still fails, only a clone helps.
+try_rewind() {
+    tries=0
+    until captured rewind --dry-run; do
+        explain_failure pg_rewind
+        tries=$((tries + 1))
+        ask_primary "$HAOP_REWIND_USER" 'SELECT' || refuse "$primary stopped answering: $why"
+        if [ "$tries" -ge 3 ]; then strand "$why"; fi
+        sleep 1
+    done
+}
+
+# Whether the primary's timeline begins exactly where this node has shut down, as after a switchover. pg_rewind would
+# find the same and change nothing, but only after a checkpoint of the primary, which may take minutes. After a crash
+# equal WAL is not enough: a new file may have been written before its WAL, and its name is then given to another table.
+has_handed_over() {
+    if [ "$mine" -ge "$primary_timeline" ] || [ "$(control "$PGDATA" 'Database cluster state')" != 'shut down' ]; then return 1; fi
+    read_history
+    fork=$(fork_of "$mine")
+    if [ -z "$fork" ] || ! is_shared "$mine" "$mine"; then return 1; fi
+    last=$(control "$PGDATA" 'Latest checkpoint location')
+    if [ "$(position "$last")" -ge "$(position "$fork")" ]; then return 1; fi
+    beyond=$(lsn_of "$(($(position "$fork") + 8))")  # the answer if the end is later, or unknown
+    [ "$(position "$(end_of_wal "$mine" "$last" "$beyond")")" -eq "$(position "$fork")" ]
+}
+
+# Sets diverged, empty if pg_rewind has nothing to do. The primary writes a checkpoint first, because pg_rewind up to
+# version 15 reads its control file.
+prepare_rewind() {
+    ensure_slot keep  # before the checkpoint, which removes WAL that no slot retains
+    ask_primary "$HAOP_REWIND_USER" CHECKPOINT || refuse "$primary stopped answering"
+    keep_wal "$mine"
+    if [ "$damaged" ]; then
+        strand "its WAL is damaged at $damaged, so pg_rewind cannot find all changed blocks"
+    fi
+    if [ "$mine" -eq "$primary_timeline" ] && ! is_shared "$mine" "$mine"; then  # pg_rewind compares only the numbers
+        strand "its timeline $mine has another history"
+    fi
+    mark rejoin
+    seal=$(grep "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf" 2>/dev/null || true)
+    unseal  # crash recovery starts a server
+    recover
+    seal_again  # the rewind then copies the primary's settings
+    try_rewind
+    case $result in
+        *'no rewind required'*) if [ "$kept" ]; then rm -rf "$kept"; fi ;;
+        *) diverged="diverged at $(printf '%s\n' "$result" | sed -n 's/^.*servers diverged at WAL location \([0-9A-F/]*\).*/\1/p')" ;;
+    esac
+}
+
+# A rewound node replays from the redo position of the last checkpoint before the fork. A busy primary has removed that
+# WAL long ago, and pg_rewind deletes what the primary lacks. So the segments get a second name for the time of the
+# rewind. Those that the primary still has are copied: pg_rewind truncates them in place, and the primary may remove one
+# before it is fetched.
+hold_common_wal() {
+    on_primary=$(ask_primary "$HAOP_REWIND_USER" "SELECT pg_catalog.pg_ls_dir('pg_wal', true, false)") ||
+        refuse "$primary stopped answering"
+    size=$(control "$PGDATA" 'Bytes per WAL segment')
+    mkdir -p "$side" || refuse "cannot create $side; nothing was changed"
+    for name in $(segments_between "$PGDATA/pg_wal" 0/0 "${diverged##* }"); do
+        case $on_primary in *"$name"*) ;; *) if ln "$PGDATA/pg_wal/$name" "$side/" 2>/dev/null; then continue; fi ;; esac
+        if ! why=$(cp "$PGDATA/pg_wal/$name" "$side/" 2>&1); then
+            rm -rf "$side"
+            refuse "cannot save the WAL that is needed after the rewind, so nothing was changed: $why"
+        fi
+    done
+}
+
+restore_common_wal() {
+    redo=$(sed -n 's|^START WAL LOCATION: \([0-9A-F/]*\).*|\1|p' "$PGDATA/backup_label")
+    for name in $(segments_between "$side" "$redo" "${diverged##* }"); do
+        if [ ! -s "$PGDATA/pg_wal/$name" ]; then mv "$side/$name" "$PGDATA/pg_wal/"; fi
+    done
+    rm -rf "$side"
+}
+
+do_rewind() {
+    hold_common_wal
+    mark rewinding
+    if result=$(rewind --progress 2>&1); then restore_common_wal; return; fi
+    rm -rf "$side"
+    explain_failure pg_rewind
+    case $result in
+        *'need to copy'*) refuse "$why and left $PGDATA unusable; a fresh clone is needed: haop rebuild $HAOP_NODE" ;;
+    esac
+    mark rejoin
+    refuse "cannot follow $primary on timeline $primary_timeline: $why; nothing was changed; try again: haop rejoin $HAOP_NODE"
+}
+
+flush_rewound() {
+    if [ -z "$on_linux" ]; then flush "$PGDATA"; return; fi
+    for part in "$PGDATA" "$PGDATA/pg_wal" "$PGDATA"/pg_tblspc/*; do  # each may be on another disk
+        if [ -d "$part" ] && ! why=$(sync -f "$part/" 2>&1); then refuse "cannot flush the rewound data: $why"; fi
+    done
+}
+
+# Makes this node a standby with pg_rewind, which changes files in place: an interrupted rewind leaves unusable data,
+# and the marker "rewinding" says so. All steps before can be repeated.
+become_standby() {
+    refuse_outside_of_primary
+    if [ -z "$in_container" ]; then refuse_outside "$HAOP_NODE" "$spaces_here"; fi
+    diverged=
+    if has_handed_over; then ensure_slot keep; else prepare_rewind; fi
+    pending=
+    if [ "$in_container" ]; then trap 'pending=yes' INT TERM; fi  # a stop during the rewind would leave unusable data
+    if [ "$diverged" ]; then do_rewind; fi
+    follow "$PGDATA"
+    flush_rewound
+    rm -f "$fence"
+    if [ "$in_container" ]; then trap stop_child INT TERM; fi
+    if [ "$pending" ]; then exit 143; fi
+    raise_settings "$PGDATA"
+    if [ "$diverged" ]; then
+        decide rewind "$diverged; follows $primary on timeline $primary_timeline$raised_note"
+    else
+        decide follow "$primary on timeline $primary_timeline; nothing to rewind$raised_note"
+    fi
+}

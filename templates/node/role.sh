@@ -1,0 +1,102 @@
+# --- The decision how to start, by the state of the data directory and of the other nodes.
+
+check_identity() {
+    if [ "$(cat "$PGDATA/PG_VERSION")" != "$major" ]; then
+        refuse "$PGDATA has data of PostgreSQL $(cat "$PGDATA/PG_VERSION"); haop.toml says $major"
+    fi
+    system=$(control "$PGDATA" 'Database system identifier')
+    if [ -z "$system" ]; then
+        refuse "$PGDATA/global/pg_control is missing or unreadable; if another node is primary: haop rebuild $HAOP_NODE"
+    elif [ ! -f "$identity" ]; then
+        printf '%s\n' "$system" >"$identity"
+    elif [ "$system" != "$(cat "$identity")" ]; then
+        refuse "$PGDATA belongs to another cluster (system identifier $system)"
+    fi
+}
+
+prepare_empty() {
+    if [ -d "$PGDATA" ] && [ -n "$(ls -A "$PGDATA")" ]; then
+        refuse "$PGDATA has files, but is not a PostgreSQL data directory; move them to another folder"
+    fi
+    rm -rf "$side"
+    if [ -d "$PGDATA" ]; then rmdir "$PGDATA"; fi
+    find_primary
+    if [ -z "$primary" ] && [ "$HAOP_NODE" = "$first" ] && [ ! -f "$identity" ]; then
+        initialise
+        return
+    fi
+    if [ -z "$primary" ]; then await_primary 60; fi
+    clone
+}
+
+# Whether this standby has newer WAL than the primary on the same timeline. Sets lost_after, the primary's end.
+is_ahead() {
+    lost_after=$(ask_primary "$HAOP_MONITOR_USER" 'SELECT pg_current_wal_insert_lsn()') || refuse "$primary stopped answering"
+    [ "$(position "$(control "$PGDATA" 'Minimum recovery ending location')")" -gt "$(position "$lost_after")" ]
+}
+
+prepare_standby() {
+    if [ -z "$in_container" ]; then refuse_outside "$HAOP_NODE" "$spaces_here"; fi
+    mine=$(replayed_timeline)
+    if [ -z "$primary" ]; then
+        raise_settings "$PGDATA"
+        decide follow "the last known primary; no primary answers$raised_note"
+        return
+    fi
+    if [ "$primary_timeline" -lt "$mine" ]; then
+        if [ "$marker" = rejoin ]; then become_standby; return; fi
+        refuse "$primary is primary on timeline $primary_timeline, but this standby is on timeline $mine: haop rejoin $HAOP_NODE"
+    fi
+    read_history
+    fork=$(fork_of "$mine")
+    if ! is_shared "$mine" "$mine"; then fork=; fi
+    if [ "$primary_timeline" -gt "$mine" ] || ! is_shared "$mine" "$mine"; then
+        needed=$(control "$PGDATA" 'Minimum recovery ending location')
+        if [ -z "$fork" ] || [ "$(position "$needed")" -gt "$(position "$fork")" ]; then
+            if [ "$marker" = rejoin ]; then become_standby; return; fi
+            refuse "$primary left timeline $mine at ${fork:-an unknown point}, but this standby is at $needed: haop rejoin $HAOP_NODE"
+        fi
+        cut_at_forks
+    elif is_ahead; then
+        if [ "$marker" != rejoin ]; then refuse "$primary has lost WAL after $lost_after that this standby has: haop rejoin $HAOP_NODE"; fi
+        keep_wal "$mine"
+        strand "$primary has lost WAL after $lost_after that this standby has"
+    fi
+    ensure_slot keep
+    follow "$PGDATA"
+    rm -f "$fence"
+    raise_settings "$PGDATA"
+    decide follow "$primary on timeline $primary_timeline$raised_note"
+}
+
+prepare_former_primary() {
+    mine=$(own_timeline)
+    if [ "$marker" = rejoin ]; then
+        become_standby
+    elif [ -n "$primary" ] && [ "$primary_timeline" -gt "$mine" ]; then
+        become_standby
+    elif [ -n "$primary" ]; then
+        refuse "$primary is primary on timeline $primary_timeline, but this node was primary on timeline $mine; to discard its writes: haop rejoin $HAOP_NODE"
+    elif [ "$highest" -gt "$mine" ]; then
+        refuse "another node was promoted: a standby is on timeline $highest, this node was primary on timeline $mine: haop up"
+    else
+        fill_histories
+        rm -f "$fence"
+        keep_damaged_wal
+        decide primary "timeline $mine, no other primary answers"
+    fi
+}
+
+prepare_existing() {
+    check_identity
+    rm -rf "$side"
+    undo_interrupted_promotion
+    restore_settings "$PGDATA"
+    spaces_here=$(own_spaces) || { printf '%s\n' "$spaces_here"; exit 78; }
+    if [ "$marker" = rejoin ]; then
+        await_primary 15
+    else
+        find_primary
+    fi
+    if [ -f "$PGDATA/standby.signal" ]; then prepare_standby; else prepare_former_primary; fi
+}

@@ -1,0 +1,45 @@
+# --- A standby's settings.
+
+# Removes what an earlier promotion has left: lent WAL and changed settings.
+restore_settings() {  # data directory
+    rm -rf "$lent"
+    if ! grep -qs '^haop[.]before_' "$1/postgresql.auto.conf"; then return; fi
+    awk '
+        NR == FNR { if (sub(/^haop[.]before_/, "")) before[$1] = $0; next }
+        /^haop[.]before_/ || $1 in before { next }
+        { print }
+        END { for (name in before) if (before[name] !~ /= \047\047$/) print before[name] }
+    ' "$1/postgresql.auto.conf" "$1/postgresql.auto.conf" >"$1/postgresql.auto.conf.new"
+    mv "$1/postgresql.auto.conf.new" "$1/postgresql.auto.conf"
+}
+
+# Points the standby at the primary. Synchronous standbys are not set here: a promotion sets them.
+follow() {  # data directory
+    restore_settings "$1"
+    setting=$(conninfo "$primary_host" "$primary_port" "$HAOP_REPLICATION_USER" | sed "s/['\\\\]/&&/g")
+    sed '/^primary_conninfo/d; /^primary_slot_name/d; /^synchronous_standby_names/d' \
+        "$1/postgresql.auto.conf" >"$1/postgresql.auto.conf.new"
+    printf "primary_conninfo = '%s'\nprimary_slot_name = '%s'\n" "$setting" "$slot" >>"$1/postgresql.auto.conf.new"
+    mv "$1/postgresql.auto.conf.new" "$1/postgresql.auto.conf"
+    : >"$1/standby.signal"
+}
+
+# A standby refuses to start if one of these settings is lower than it was on the primary; its control file has the
+# primary's values. Sets raised, the options for the command line, and raised_note, a text for the logged decision.
+raise_settings() {  # data directory
+    raised='' raised_note=''
+    while read -r name minimum configured; do
+        if [ -z "$name" ]; then continue; fi
+        raised="$raised $name=$minimum"
+        raised_note="$raised_note; $name = $minimum as on the primary, haop.toml says $configured"
+    done <<SETTINGS
+$({ "${bin}pg_controldata" -D "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf" "$1/postgresql.auto.conf"; } | awk '
+    BEGIN {
+        asked["max_connections"] = 100; asked["max_worker_processes"] = 8; asked["max_wal_senders"] = 10
+        asked["max_prepared_transactions"] = 0; asked["max_locks_per_transaction"] = 64
+    }
+    /^max_[a-z_]* setting:/ { sub(/xact/, "transaction", $1); had[$1] = $3; next }
+    { gsub(/[=\047]/, " "); if (tolower($1) in asked) asked[tolower($1)] = $2 }
+    END { for (name in asked) if (had[name] + 0 > asked[name] + 0) print name, had[name], asked[name] }')
+SETTINGS
+}
