@@ -85,12 +85,11 @@ FOUND
     if [ "$status" -gt 1 ]; then refuse "pg_waldump failed: $(cat "$work/error")"; fi
     reached=$(sed -n '1s|.* \([0-9A-F]*/[0-9A-F]*\):$|\1|p' "$work/statistics")
     end=${reached:-$from}
-    if { [ "$status" -ne 0 ] && ! ends_in_zeros; } || [ "$kind" = short ]; then
-        # The error names the segment if the header of a page is wrong.
-        damaged=$(awk -v at="$(($(position "$end") / size))" -v last="$last" -v in_four_gib="$((0x100000000 / size))" \
-            -v named="$(sed -n 's/.* \([0-9A-F]\{24\}\),.*/\1/p' "$work/error")" "$number_of"'
-            BEGIN { if (named) at = number(substr(named, 9, 8)) * in_four_gib + number(substr(named, 17, 8)); if (at > last) at = last }
-            $2 == at { print $1 ":" $2 }' "$work/list")
+    invalid_page=
+    if [ "$status" -ne 0 ] && [ "$reached" ]; then invalid_page=$(invalid_page_of_record "$(position "$end")"); fi
+    invalid_from=${invalid_page:-$(position "$end")}
+    if { [ "$status" -ne 0 ] && ! ends_in_zeros "$invalid_from"; } || [ "$kind" = short ]; then
+        damaged=$(awk -v at="$((invalid_from / size))" -v last="$last" '$2 == (at > last ? last : at) { print $1 ":" $2 }' "$work/list")
         damaged=$(segment_name "${damaged%:*}" "$((${damaged#*:} * size))")
     fi
 }
@@ -144,12 +143,41 @@ records_of_backup() {
         END { print stop, "-", later }'
 }
 
-# The WAL that has arrived ends after a record, or at the end of a page within one. The rest of its segment is zeros.
-ends_in_zeros() {
-    zeros=$(position "$end")
-    page=$(sed -n "s/.* $(segment_name 1 "$((last * size))"),.* offset \([0-9]*\).*/\1/p" "$work/error")
-    if [ "$page" ]; then zeros=$((last * size + page)); fi
-    # A segment that has only just begun has no header yet, which pg_waldump refuses with another text.
-    [ "$kind" = partial ] && [ "$((zeros / size))" -eq "$last" ] &&
-        is_zero "$work/$(segment_name 1 "$zeros")" "$((zeros % size))"
+# The received WAL ends after a record, or at a page boundary within a record. The rest of its segment is zeros.
+ends_in_zeros() {  # the position of that end
+    [ "$kind" = partial ] && [ "$(($1 / size))" -eq "$last" ] && is_zero "$work/$(segment_name 1 "$1")" "$(($1 % size))"
 }
+
+wal_numbers() {  # position, bytes, a type of od: prints the numbers that the WAL has there
+    od -A n -v -w40 -t "$3" -j "$(($1 % size))" -N "$2" "$work/$(segment_name 1 "$1")" 2>/dev/null
+}
+
+# Follows the record that begins at a position over its pages, and prints the address of the first page with an invalid
+# header. Prints nothing if the record itself is invalid. See XLogPageHeaderData in PostgreSQL's xlog_internal.h.
+invalid_page_of_record() (  # position
+    start=$1 page=$(($1 / 8192 * 8192))
+    magic=$(($(wal_numbers "$(((start - 1) / size * size))" 2 u2)))
+    cluster_header=$(wal_numbers "$(((start - 1) / size * size + 24))" 16 u4)  # system identifier, segment size, page size
+    left=  # bytes of the record that are on later pages; empty until its length is read
+    if [ "$page" -lt "$start" ]; then left=$(($(wal_numbers "$start" 4 u4) - (page + 8192 - start))) page=$((page + 8192)); fi
+    while [ "${left:-1}" -gt 0 ]; do
+        if [ "$((page / size))" -gt "$last" ]; then exit 0; fi
+        if [ "$((page % size))" -eq 0 ]; then header=40 long=2; else header=24 long=0; fi
+        read -r first timeline low high remaining <<HEADER
+$(wal_numbers "$page" 20 u4)
+HEADER
+        flags=$((first >> 16))
+        if [ "$((first & 0xffff))" -ne "$magic" ] || [ "$((flags & ~13))" -ne "$long" ] || [ "$timeline" -eq 0 ] ||
+            [ "$((high << 32 | low))" -ne "$page" ] ||
+            { [ "$long" -ne 0 ] && [ "$(wal_numbers "$((page + 24))" 16 u4)" != "$cluster_header" ]; }; then
+            echo "$page"
+            exit 0
+        fi
+        if [ -z "$left" ]; then
+            left=$(wal_numbers "$((page + header))" 4 u4)
+        elif [ "$((flags & 1))" -eq 0 ] || [ "$remaining" -ne "$left" ]; then
+            exit 0  # the page does not continue the record
+        fi
+        left=$((left - (8192 - header))) page=$((page + 8192))
+    done
+)

@@ -28,6 +28,7 @@ has_handed_over() {
     if [ -z "$fork" ] || ! is_shared "$mine" "$mine"; then return 1; fi
     last=$(control "$PGDATA" 'Latest checkpoint location')
     if [ "$(position "$last")" -ge "$(position "$fork")" ]; then return 1; fi
+    size=$(control "$PGDATA" 'Bytes per WAL segment')
     beyond=$(lsn_of "$(($(position "$fork") + 8))")  # the answer if the end is later, or unknown
     [ "$(position "$(end_of_wal "$mine" "$last" "$beyond")")" -eq "$(position "$fork")" ]
 }

@@ -1,13 +1,34 @@
 # --- Reading the segments in pg_wal: where the WAL ends, and whether it is damaged.
 
-# The end of the WAL; if it is unknown, the end of the last segment. For an old page in a recycled segment, pg_waldump
-# 15 prints only the page's former address, which is removed here.
-end_of_wal() {  # timeline, LSN to start at, end of the segment
-    end=$("${bin}pg_waldump" -q -p "$PGDATA/pg_wal" -t "$1" -s "$2" 2>&1 | sed 's|unexpected pageaddr [0-9A-F/]*||' |
-        grep -o '[0-9A-F]\{1,8\}/[0-9A-F]\{1,8\}' | tail -n 1)
-    if [ -z "$end" ] || [ "$(position "$end")" -gt "$(position "$3")" ]; then end=$3; fi
-    printf '%s' "$end"
+# Runs pg_waldump from a position to the next missing segment at most. Without the name of a segment, pg_waldump would
+# read the segment size from any file of the folder, and fail on a preallocated one.
+waldump() (  # timeline, position, options
+    timeline=$1 from=$2 final=$2
+    shift 2
+    while [ -f "$PGDATA/pg_wal/$(segment_name "$timeline" "$((final + size))")" ]; do final=$((final + size)); done
+    "${bin}pg_waldump" "$@" -p "$PGDATA/pg_wal" -s "$(lsn_of "$from")" \
+        "$(segment_name "$timeline" "$from")" "$(segment_name "$timeline" "$final")" 2>/dev/null
+)
+
+has_record() {  # timeline, position: whether a complete record begins there, or is the next
+    waldump "$1" "$2" -q -n 1 >/dev/null
 }
+
+# Prints the end of the last complete record, or the start if no complete record follows it. Prints the limit if the end
+# is later, or unknown: a segment is missing or unreadable, or pg_waldump has crashed.
+end_of_wal() (  # timeline, LSN to start at, limit
+    start=$(position "$2") status=0 end=
+    statistics=$(waldump "$1" "$start" --stats) || status=$?
+    # 1: pg_waldump has stopped at an invalid record or page. 0: it has read all segments up to a missing one.
+    if [ "$status" -eq 1 ]; then
+        end=$(printf '%s\n' "$statistics" | sed -n 's|^WAL statistics between [0-9A-F/]* and \([0-9A-F/]*\):$|\1|p')
+        if [ -z "$end" ] && ! has_record "$1" "$start" && cat "$PGDATA/pg_wal/$(segment_name "$1" "$start")" >/dev/null 2>&1; then
+            end=$2
+        fi
+    fi
+    if [ -z "$end" ] || [ "$(position "$end")" -gt "$(position "$3")" ]; then end=$3; fi
+    lsn_of "$(position "$end")"
+)
 
 # The addresses of a segment's valid pages: a page header has the page's address, and old pages in a recycled segment
 # have another one. od skips repeated empty pages. Some versions of awk read a number with a leading 0 as octal.
@@ -16,15 +37,13 @@ valid_pages() {  # file, position of the segment, bytes to check
         awk -v at="$2" '{ offset = $1; sub(/^0+/, "", offset) } $3 == at + offset { printf "%.0f\n", $3 }'
 }
 
-has_record() {  # timeline, position: whether a complete record begins there, or is the next
-    "${bin}pg_waldump" -q -n 1 -p "$PGDATA/pg_wal" -t "$1" -s "$(lsn_of "$2")" >/dev/null 2>&1
-}
-
 # Whether a valid record follows after the end of the WAL. A server writes in order, so the WAL in between is damaged.
 # Valid pages are not enough: a killed server may have started a long record. Sets to, the end of the last page.
 continues_after_end() {  # timeline, file of the last segment, its position
     beyond=$(valid_pages "$2" "$3" "$size" | awk -v end="$(position "$to")" '$1 >= end')
-    for page in $(printf '%s\n' "$beyond" | sed 4q) $(printf '%s\n' "$beyond" | tail -n 4); do
+    # The first pages may all belong to one long record, which ends at an invalid page.
+    after_gap=$(printf '%s\n' "$beyond" | awk 'NR > 1 && $1 != last + 8192 { gap = 1 } gap && count++ < 4; { last = $1 }')
+    for page in $(printf '%s\n' "$beyond" | sed 4q) $after_gap $(printf '%s\n' "$beyond" | tail -n 4); do
         if has_record "$1" "$page"; then
             to=$(lsn_of "$(($(printf '%s\n' "$beyond" | tail -n 1) + 8192))")
             return
@@ -59,8 +78,6 @@ find_end() {
     to=$(end_of_wal "$last_timeline" "$(lsn_of "$begin")" "$(lsn_of "$((last + size))")")
     damaged=$to
     continues_after_end "$last_timeline" "$last_file" "$last" || damaged=''
-    # If the WAL ends at a page that was never written, pg_waldump may name only where the last record begins.
-    if [ "$(position "$to")" -le "$begin" ] && has_record "$last_timeline" "$begin"; then to=$(lsn_of "$((last + size))"); fi
 }
 
 segments_between() {  # folder, LSN, LSN: the files from the segment of the first LSN up to that of the second, without it
