@@ -1,14 +1,14 @@
 # --- Functions of several scripts.
 
-# For what this script leaves in the background. Until its parent has waited for it, a process that was killed gets signals.
-is_running() { [ -e "/proc/$$/exe" ]; }
+# For background loops. Not kill -0: that succeeds for a killed process until its parent has reaped it.
+script_is_running() { [ -e "/proc/$$/exe" ]; }
 
-quoted() {  # a value of a connection string
+quoted() {  # quotes a value for a connection string
     printf "'%s'" "$(printf '%s' "$1" | sed "s/[\\\\']/\\\\&/g")"
 }
 
 # shellcheck disable=SC2154 # every script that connects to PostgreSQL sets major
-verified() {  # the end of a connection string: no password for a foreign server
+auth_options() {  # connection options that keep the password from an unauthenticated server
     if [ -f "$HAOP_SECRETS/ca.crt" ]; then
         printf ' sslmode=verify-full sslrootcert=%s channel_binding=require' "$(quoted "$HAOP_SECRETS/ca.crt")"
     elif [ "$major" -ge 16 ]; then
@@ -22,7 +22,7 @@ flush() { sync -f "$1" 2>/dev/null || sync; }
 # The byte position of an LSN such as 0/3000148.
 position() { printf '%s' "$((0x${1%/*} << 32 | 0x${1#*/}))"; }
 
-# shellcheck disable=SC2154 # who calls it knows the size
+# shellcheck disable=SC2154 # the caller sets size
 segment_name() {  # timeline, position; uses size, the segment size
     printf '%08X%08X%08X' "$1" "$(($2 / size / (0x100000000 / size)))" "$(($2 / size % (0x100000000 / size)))"
 }

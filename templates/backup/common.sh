@@ -1,19 +1,19 @@
-# --- What the repository and its offsite copy have in common.
+# --- Functions of both backup.sh and offsite.sh.
 
 refuse() {
-    say FATAL "$1" >&2
+    log_line FATAL "$1" >&2
     exit 78
 }
 
-# A long silence would look like a Docker that hangs.
-alive() {
-    while sleep 5 >/dev/null 2>&1 && is_running; do echo .; done >&2 &
+# Prints a dot every five seconds: haop takes a long silence for a hung Docker.
+start_keepalive() {
+    while sleep 5 >/dev/null 2>&1 && script_is_running; do echo .; done >&2 &
     ticker=$!
     trap 'kill "$ticker"' EXIT
 }
 
-# The small files of a repository, as haop/backup/repository.py reads them.
-catalogue() {  # its folder
+# Prints the metadata files of a repository, as haop/backup/repository.py parses them.
+print_catalogue() {  # its folder
     echo 'format 3'
     for file in "$1"/backups/*.info "$1"/backups/*.keep "$1"/backups/*.left "$1"/backups/*.unusable "$1"/wal/*.history \
         "$1/points" "$1/undone" "$1/damaged" "$1/drilled" "$1/segment_size"; do

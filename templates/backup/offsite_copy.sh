@@ -1,18 +1,18 @@
 # --- The service.
 
-copy() {
+serve() {
     trap 'trap "" TERM; kill 0; exit 0' INT TERM
     while :; do
-        again_and_again choose_line
-        again_and_again copy_backups &
-        again_and_again copy_wal
+        repeat_each_minute choose_line
+        repeat_each_minute copy_backups &
+        repeat_each_minute copy_wal
         wait "$!"
         rm -f "$state"/lost "$state"/wal* "$state"/backups* "$state/partial"
     done &
     wait
 }
 
-again_and_again() {  # what to do, each minute; ends when the line is lost
+repeat_each_minute() {  # a function; returns when the line is lost
     said='' failing=''
     until [ -f "$state/lost" ]; do
         begun=$(date +%s) pause=60
@@ -20,9 +20,9 @@ again_and_again() {  # what to do, each minute; ends when the line is lost
         if [ ! -f "$repository/system_identifier" ] || [ -f "$repository/fetching" ]; then  # no repository yet
             pause=2
         elif "$1" 2>"$state/$1.errors"; then
-            if [ "$said" ]; then say LOG "$1: works again"; fi
+            if [ "$said" ]; then log_line LOG "$1: works again"; fi
             said=
-            if [ "$1" = copy_wal ]; then tell copied "$begun" || true; fi
+            if [ "$1" = copy_wal ]; then write_status copied "$begun" || true; fi
             rm -f "$repository/offsite.failed-$1"
             if [ "$1" = choose_line ]; then rm -f "$repository/offsite.failed-require_own_store"; return; fi
             if [ "$1" = copy_backups ] && [ -f "$state/soon" ]; then
@@ -30,11 +30,11 @@ again_and_again() {  # what to do, each minute; ends when the line is lost
                 pause=2
             fi
         else
-            reason=$(why "$state/$1.errors")
-            if [ "$reason" != "$said" ]; then say WARNING "$1: $reason"; fi
+            reason=$(rclone_error "$state/$1.errors")
+            if [ "$reason" != "$said" ]; then log_line WARNING "$1: $reason"; fi
             said=$reason
-            if [ "$(($(date +%s) - begun))" -gt 120 ]; then pause=600; fi  # not a large upload again and again
-            tell "failed-$1" "$failing $said" || true
+            if [ "$(($(date +%s) - begun))" -gt 120 ]; then pause=600; fi  # do not retry a large upload every minute
+            write_status "failed-$1" "$failing $said" || true
         fi
         while [ "$pause" -gt 0 ] && [ ! -f "$state/lost" ]; do
             sleep 2
@@ -43,44 +43,44 @@ again_and_again() {  # what to do, each minute; ends when the line is lost
     done
 }
 
-tell() {  # the end of a file's name, a text: for `haop status`. No link in the folder, which is another user's, is followed
+write_status() {  # a file suffix, a text: for `haop status`. Follows no symbolic link: the folder belongs to another user
     new=$repository/.offsite-$1
     rm -f "$new"
     (umask 022 && set -C && printf '%s\n' "$2" >"$new") && mv -fT "$new" "$repository/offsite.$1"
 }
 
-look() {  # wal or backups: once in six hours, what is in the store
+refresh_listing() {  # wal or backups: lists that folder of the store, every six hours
     if [ "$(find "$state/$1.seen" -mmin -360 2>/dev/null)" ]; then return; fi
     # A backup without its .info is not complete.
-    listed --files-only "$here$1" >"$state/$1.all" && awk '
+    list_store --files-only "$here$1" >"$state/$1.all" && awk '
         { found[$0] = 1 }
         END { for (name in found) if (name !~ /[.]tar[.]gz$/ || substr(name, 1, length(name) - 7) ".info" in found) print name }
     ' "$state/$1.all" >"$state/$1.new" && mv "$state/$1.new" "$state/$1" && touch "$state/$1.seen"
 }
 
 copy_wal() {
-    look wal || return 1
+    refresh_listing wal || return 1
     find "$repository/wal" -maxdepth 1 -type f -size +0 -name '[0-9A-F]*' ! -name '*.partial*' ! -name '*.damaged' |
         sed -E 's|.*/||; s/[.](zst|gz)$//' | sort -u >"$state/wal.here"
     if [ -z "$(without_stored <"$state/wal.here")" ] && [ "$(find "$state/partial" -mmin -5 2>/dev/null)" ] &&
         [ ! -f "$repository/offsite.restored" ] && [ ! -f "$repository/offsite.aside" ] && [ ! -f "$repository/offsite.going" ]; then return; fi
-    keep_line && set_aside || return 1
+    verify_line && mirror_abandoned || return 1
     without_stored <"$state/wal.here" >"$state/wal.due"
     left=$(wc -l <"$state/wal.due")
     while read -r name; do
         upload_wal "$name" || return 1
         left=$((left - 1))
-        if [ "$((left % 20))" -eq 19 ]; then tell failed-copy_wal "$failing $left WAL files are left to copy"; fi
+        if [ "$((left % 20))" -eq 19 ]; then write_status failed-copy_wal "$failing $left WAL files are left to copy"; fi
         rclone deletefile "${here}wal/$name.partial.gz" </dev/null 2>/dev/null || true
     done <"$state/wal.due"
-    if [ -z "$(find "$state/partial" -mmin -5 2>/dev/null)" ]; then copy_partial && notice_rivals; fi
+    if [ -z "$(find "$state/partial" -mmin -5 2>/dev/null)" ]; then copy_partial && detect_other_writers; fi
 }
 
 without_stored() {  # prints the names of the input that the store does not have in any form
     awk -v list="$state/wal" 'BEGIN { while ((getline name < list) > 0) known[name] = 1 } !($0 ".gz" in known || $0 ".zst" in known)'
 }
 
-upload_wal() {  # a name without compression; the file may be compressed or set aside meanwhile
+upload_wal() {  # a name without compression; the file may be compressed or moved to abandoned/ meanwhile
     file=$repository/wal/$1
     for form in .zst .gz '' .zst .gz; do
         if [ "$form" ]; then cp "$file$form" "$state/wal.file"; else gzip -1 -c "$file" >"$state/wal.file"; fi 2>/dev/null || continue
@@ -102,12 +102,12 @@ copy_partial() {  # the newest segment is still being written: every five minute
     mv "$state/partial.new" "$state/partial"
 }
 
-# What backup.sh has set aside is set aside here, too. A restore may still go along it.
-set_aside() {
+# Moves WAL to abandoned/ in the store, as backup.sh has done in the repository. A restore may still target that WAL.
+mirror_abandoned() {
     going=$repository/offsite.going
     if [ ! -f "$going" ] && [ -f "$repository/offsite.aside" ]; then
         mv "$repository/offsite.aside" "$going"
-        sleep 1  # who is writing to it ends
+        sleep 1  # let a concurrent append finish
     fi
     if [ ! -f "$going" ] && [ -f "$state/wal.abandoned" ]; then return; fi
     if [ -d "$repository/abandoned" ]; then
@@ -117,16 +117,16 @@ set_aside() {
     sed -n 's|^\([0-9A-F]\{24\}\)[A-Za-z.]*$|\1|p' "$going" 2>/dev/null >"$state/wal.aside" || true
     while read -r segment; do
         grep "^$segment" "$state/wal" | sort -u | while read -r name; do
-            rclone deletefile "${here}wal/$name" </dev/null || true  # a careful operator's key may not delete
+            rclone deletefile "${here}wal/$name" </dev/null || true  # the key may lack the permission to delete
         done
         sed -i "/^$segment/d" "$state/wal"
     done <"$state/wal.aside"
     rm -f "$going" "$state/partial"
 }
 
-# Once in six hours: what backup.sh has removed, but nothing younger than HAOP_KEEP. Who empties the repository does not empty
-# the store.
-remove() {
+# Every six hours, deletes the files that backup.sh has pruned, but none younger than HAOP_KEEP. So emptying the repository
+# does not empty the store.
+prune_store() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
     if [ "$(find "$state/remove" -mmin -360 2>/dev/null)" ]; then return; fi
     : >"$state/remove"
@@ -134,12 +134,12 @@ remove() {
     if [ -s "$state/removing" ]; then
         rclone delete "$here" --use-server-modtime --min-age "${HAOP_KEEP}s" --include-from "$state/removing" || return 1
     fi
-    # HAOP_KEEP is half of the time for which the repository has it; longer if a kept backup needs it. There may be none.
+    # The repository keeps abandoned WAL for twice HAOP_KEEP; longer if a kept backup needs it. The folder may not exist.
     find "$repository/abandoned" -type f 2>/dev/null | sed -n 's|.*/\([0-9A-F]\{24\}\)[^/]*$|\1*|p' >"$state/needed"
     rclone delete "${here}abandoned" --use-server-modtime --min-age "$((2 * HAOP_KEEP))s" --exclude-from "$state/needed" 2>/dev/null || true
 }
 
-# Without its WAL until the end, a backup cannot be restored. Perhaps that is in a partial segment, which was copied later.
+# Without its WAL until the end, a backup cannot be restored. That WAL may be in a partial segment that was uploaded after the backup.
 has_wal() {  # timeline, LSN, seconds since 1970
     size=$(tr -cd 0-9 <"$repository/segment_size")
     size=${size:-16777216}
@@ -149,20 +149,20 @@ has_wal() {  # timeline, LSN, seconds since 1970
 }
 
 copy_backups() {
-    if ! remove; then say WARNING 'what the schedule has removed here stays in the store: may the key delete?'; fi
-    look backups || return 1
+    if ! prune_store; then log_line WARNING 'what the schedule has removed here stays in the store: may the key delete?'; fi
+    refresh_listing backups || return 1
     for info in "$repository"/backups/*.info; do
         id=${info##*/} id=${id%.info}
         case $id in *[!0-9TZ]*) continue ;; esac
         if [ -f "$info" ] && [ -d "$repository/backups/$id" ]; then copy_backup || return 1; fi
     done
     rclone copy "$repository" "$here" --max-depth 1 --include '/{README.txt,segment_size,points,undone,drilled}' || return 1
-    tell backups "$(sed -n 's/[.]info$//p' "$state/backups" | sort | tail -n 1)"
+    write_status backups "$(sed -n 's/[.]info$//p' "$state/backups" | sort | tail -n 1)"
 }
 
 copy_backup() {
     folder=$repository/backups/$id
-    if grep -qs ' ends at ' "$folder.unusable"; then  # its WAL was lost; damage is only here
+    if grep -qs ' ends at ' "$folder.unusable"; then  # its WAL was lost; other damage affects only the local copy
         if grep -qxF "$id.info" "$state/backups"; then
             rclone deletefile "${here}backups/$id.info" && sed -i "/^${id}[.]info\$/d" "$state/backups" || return 1
         fi
@@ -179,7 +179,7 @@ copy_backup() {
 $(head -n 1 "$info" | tr -cd '0-9A-Z/. \n-')
 INFO
     if ! grep -qxF -e "$id.tar.gz" -e "$id/" "$state/backups"; then
-        say LOG "copy backup $id"
+        log_line LOG "copy backup $id"
         if [ -f "$folder/PG_VERSION" ]; then upload_plain; else rclone copy "$folder" "${here}backups/$id" --max-depth 1; fi || return 1
         echo "$id/" >>"$state/backups"
     fi
@@ -188,7 +188,7 @@ INFO
         return
     fi
     upload "$info" "${here}backups/$id.info" && echo "$id.info" >>"$state/backups" || return 1
-    say LOG "copied backup $id"
+    log_line LOG "copied backup $id"
 }
 
 upload_plain() {

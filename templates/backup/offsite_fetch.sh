@@ -1,21 +1,21 @@
-# --- Reading the store. Of a bucket with versions that includes what was deleted: an intruder cannot destroy what object lock keeps.
+# --- Reading the store. In a versioned bucket that includes deleted files: an intruder cannot destroy versions under object lock.
 
-beside_service() {
-    alive
+prepare_command() {
+    start_keepalive
     state=$(mktemp -d /tmp/haop.XXXXXX)
     trap 'kill "$ticker"; rm -rf "$state"' EXIT
 }
 
-fail() { refuse "the offsite store cannot be read: $(why "$state/errors")"; }
+refuse_unreadable() { refuse "the offsite store cannot be read: $(rclone_error "$state/errors")"; }
 
 # Writes $state/objects, a line for each file: its name, the object that has it, its size, and when it was stored (UTC). The
 # object is the current one; if that was deleted, the newest version, whose name has its time.
 find_objects() {
     set -- --files-only --recursive --use-server-modtime --format pst --separator ' ' closed:
     export RCLONE_CONFIG_STORE_VERSIONS=true
-    if [ "${HAOP_SFTP:-}" ] || ! TZ=UTC listed "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
+    if [ "${HAOP_SFTP:-}" ] || ! TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
         unset RCLONE_CONFIG_STORE_VERSIONS
-        TZ=UTC listed "$@" >"$state/all" 2>"$state/errors" || fail
+        TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors" || refuse_unreadable
     fi
     grep -E '^[A-Za-z0-9][A-Za-z0-9._/-]* [0-9]+ ' "$state/all" | awk '
         $1 ~ /[.][.]|[.]part$/ { next }
@@ -25,7 +25,7 @@ find_objects() {
             if (rank > best[name]) { best[name] = rank; found[name] = $1 " " $2 " " $3 "T" $4 }
         }
         END {
-            # WAL that was deleted because it was set aside is in abandoned/, and may be longer there.
+            # WAL that was deleted because it was abandoned is in abandoned/, and may be longer there.
             for (name in found) { key = name; if (sub(/abandoned\/[0-9T]*Z\//, "wal/", key)) { sub(/[.].*/, "", key); aside[key] = 1 } }
             for (name in found) { key = name; sub(/[.].*/, "", key); if (best[name] == "~" || !(key in aside)) print name, found[name] }
         }' | sort >"$state/objects"
@@ -36,7 +36,7 @@ download() {  # lines of $state/objects, from the input; a folder, in which the 
     cut -d ' ' -f 2 "$state/wanted" >"$state/sources"
     mkdir -p "$1"
     if [ ! -s "$state/sources" ]; then return; fi
-    rclone copy closed: "$1" --files-from-raw "$state/sources" </dev/null 2>"$state/errors" || fail
+    rclone copy closed: "$1" --files-from-raw "$state/sources" </dev/null 2>"$state/errors" || refuse_unreadable
     while read -r name object _; do
         if [ ! -f "$1/$object" ]; then
             case $name in *.partial.gz) continue ;; esac  # see fetch
@@ -49,44 +49,44 @@ download() {  # lines of $state/objects, from the input; a folder, in which the 
 
 small='(^|/)(writer|points|undone|drilled|segment_size|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
 
-of_line() {  # its name: its lines of $state/objects. Sets prefix
+objects_of_line() {  # a line's name: prints its entries of $state/objects. Sets prefix
     if [ "$1" = original ]; then prefix=; else prefix=lines/$1/; fi
     awk -v prefix="$prefix" 'prefix ? index($1, prefix) == 1 : $1 !~ /^lines\//' "$state/objects"
 }
 
-list() {  # for each line what `backup.sh state` prints of a repository
+list() {  # prints each line in the format of `backup.sh state`
     find_objects
     awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/objects" | download "$state/small"
     for each in original $(sed -n 's|^lines/\([^/]*\)/.*|\1|p' "$state/objects" | uniq); do
-        of_line "$each" >"$state/line"
-        echo "line $each $(words 2>/dev/null <"$state/small/${prefix}writer" | cut -d ' ' -f 2,3)"
-        catalogue "$state/small${prefix:+/${prefix%/}}"
+        objects_of_line "$each" >"$state/line"
+        echo "line $each $(sanitised_line 2>/dev/null <"$state/small/${prefix}writer" | cut -d ' ' -f 2,3)"
+        print_catalogue "$state/small${prefix:+/${prefix%/}}"
         awk -v prefix="$prefix" '{ print "file", substr($1, length(prefix) + 1), $3, $4 }' "$state/line"
     done
 }
 
-# Copies from a line the small files, these backups, and the WAL from a segment on, with all of later timelines.
+# Copies from a line the metadata files, these backups, and the WAL from a segment on, with all of later timelines.
 fetch() {  # line, the name of a segment, IDs
     each=$1 from=$2
     shift 2
-    begin_fetching
+    start_fetch
     for _ in 1 2; do  # a cluster that still runs may have replaced a partial segment by the whole one meanwhile
         find_objects
-        { missing first " $* "; grep '^system_identifier ' "$state/objects" || true; } >"$state/missing"
+        { missing_objects first " $* "; grep '^system_identifier ' "$state/objects" || true; } >"$state/missing"
         fetch_missing
     done
 }
 
-# What `fetch` has left out; of the deleted files only those of about twice the time for which backups are kept.
+# Copies the files that `fetch` has skipped; deleted files only if they are younger than about twice the retention.
 fetch_rest() {  # line, that segment
     each=$1 from=$2
     find_objects
-    missing rest >"$state/missing"
+    missing_objects rest >"$state/missing"
     fetch_missing
 }
 
-missing() {  # first or rest, IDs with spaces: the lines of $state/objects for that part which are not here yet
-    of_line "$each" >"$state/line"
+missing_objects() {  # first or rest, IDs with spaces: the lines of $state/objects for that part that the repository lacks
+    objects_of_line "$each" >"$state/line"
     since=0
     if [ "$HAOP_KEEP" ]; then since=$(date -u -d "@$(($(date +%s) - 4 * HAOP_KEEP))" +%Y-%m-%dT%H:%M:%S 2>/dev/null || echo 0); fi
     awk -v prefix="$prefix" -v small="$small" -v from="$from" -v wanted="$1" -v ids="${2:-}" -v since="$since" '
@@ -97,7 +97,7 @@ missing() {  # first or rest, IDs with spaces: the lines of $state/objects for t
         part[1] == "backups" { first = index(ids, " " substr(part[2], 1, 16) " ") }
         part[1] != "backups" { first = substr(name, 9, 16) "" >= substr(from, 9) || substr(name, 1, 8) "" > substr(from, 1, 8) }
         wanted == "first" ? first : !first && ($1 == $2 || $4 > since) { print path, $0 }
-    ' "$state/line" "$state/line" | while read -r path rest; do if ! is_here "$path"; then echo "$rest"; fi; done
+    ' "$state/line" "$state/line" | while read -r path rest; do if ! is_in_repository "$path"; then echo "$rest"; fi; done
 }
 
 fetch_missing() {
@@ -106,18 +106,18 @@ fetch_missing() {
     if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
     rm -rf "$repository/.fetch"
     download "$repository/.fetch" <"$state/missing"
-    put_in_place "$repository/.fetch${prefix:+/${prefix%/}}"
+    move_into_repository "$repository/.fetch${prefix:+/${prefix%/}}"
     if [ -f "$repository/.fetch/system_identifier" ]; then mv -f "$repository/.fetch/system_identifier" "$repository/"; fi
     rm -rf "$repository/.fetch"
 }
 
-begin_fetching() {  # until it is complete, no new cluster may begin here
+start_fetch() {  # until the fetch is complete, no cluster may write to this repository
     if [ "$(cat "$repository/fetching" 2>/dev/null)" = "$each" ]; then return; fi
     discard
     (umask 022 && set -C && echo "$each" >"$repository/fetching")
 }
 
-is_here() {  # a path of the repository, in any form
+is_in_repository() {  # a path of the repository, in any form
     plain=${1%.zst} plain=${plain%.gz}
     case $1 in
         *.partial.gz) return 1 ;;  # it may have grown
@@ -127,11 +127,11 @@ is_here() {  # a path of the repository, in any form
     esac
 }
 
-put_in_place() {  # a folder with what was downloaded; a backup appears whole
+move_into_repository() {  # a folder of downloads; each backup appears atomically
     mkdir -p "$1/backups" "$1/wal" "$1/abandoned"
     for archive in "$1"/backups/*.tar.gz; do
         if [ ! -f "$archive" ]; then continue; fi
-        tar -C "$1/backups" -xzf "$archive" || true  # a restore finds what is missing, and takes an older backup
+        tar -C "$1/backups" -xzf "$archive" || true  # a restore detects missing files, and uses an older backup
         rm "$archive"
     done
     owner=$(stat -c %u:%g "$repository")

@@ -1,17 +1,17 @@
 # --- Each folder of the store has one writer. Its file "writer" is LINE BORN ALIVE TOKEN, with times in seconds since 1970. The
-# token changes before each upload, and the repository remembers it in offsite.line: LINE BORN TOKEN NEXT. A cluster that finds
-# another token there, or that was restored, begins a line of its own.
+# token changes before each upload, and the repository records it in offsite.line: LINE BORN TOKEN NEXT. A cluster that finds
+# another token there, or that was restored, starts a new line.
 
-# Never two clusters in one place, and none with another password: nobody could tell them apart.
+# Refuses a store with the files of another cluster or of another password: the files could not be distinguished.
 require_own_store() {
-    listed "store:$HAOP_STORE/" >"$state/root" || return 1
+    list_store "store:$HAOP_STORE/" >"$state/root" || return 1
     if [ ! -s "$state/root" ]; then
         upload "$repository/system_identifier" closed:system_identifier
         return
     fi
     rclone lsf --files-only closed: >"$state/root" || return 1
     if ! grep -qx system_identifier "$state/root"; then
-        if [ "$(rclone lsf closed:)" ]; then  # it was deleted, and the password opens what is left
+        if [ "$(rclone lsf closed:)" ]; then  # system_identifier was deleted, but the password decrypts the other files
             upload "$repository/system_identifier" closed:system_identifier
             return
         fi
@@ -25,7 +25,7 @@ require_own_store() {
     fi
 }
 
-words() { head -n 1 | tr -cd '0-9A-Za-z \n-'; }
+sanitised_line() { head -n 1 | tr -cd '0-9A-Za-z \n-'; }
 
 use_line() {  # its name
     line=$1
@@ -35,10 +35,10 @@ use_line() {  # its name
 random() { od -An -tx1 -N 4 /dev/urandom | tr -d ' '; }
 
 stored_token() {  # of the line; nothing if it has no writer yet
-    listed --files-only "$here" >"$state/top" || return 1
+    list_store --files-only "$here" >"$state/top" || return 1
     if grep -qx writer "$state/top"; then
         rclone cat "${here}writer" </dev/null >"$state/writer" || return 1
-        words <"$state/writer" | cut -d ' ' -f 4
+        sanitised_line <"$state/writer" | cut -d ' ' -f 4
     fi
 }
 
@@ -47,10 +47,10 @@ is_taken() {  # whether the line, with the token that was found there, is anothe
 }
 
 choose_line() {  # sets line, here, born and token
-    tell begun "$(date +%s)" || return 1  # from now on backup.sh writes down what it removes
+    write_status begun "$(date +%s)" || return 1  # makes backup.sh record the files that it prunes
     require_own_store || return 1
     read -r line born token next <<LINE
-$(words 2>/dev/null <"$repository/offsite.line" || true)
+$(sanitised_line 2>/dev/null <"$repository/offsite.line" || true)
 LINE
     use_line "${line:-original}"
     born=${born:-0}
@@ -58,36 +58,36 @@ LINE
     if is_taken; then
         born=$(date +%s) found=
         use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
-        say LOG "this cluster copies to a line of its own: $line"
+        log_line LOG "this cluster copies to a line of its own: $line"
     fi
     token=${found:--}
-    sign && rm -f "$repository/offsite.restored"
+    rotate_token && rm -f "$repository/offsite.restored"
 }
 
-sign() {
+rotate_token() {
     next=$(random)
-    tell line "$line $born $token $next" || return 1
+    write_status line "$line $born $token $next" || return 1
     echo "$line $born $(date +%s) $next" >"$state/writer"
     upload "$state/writer" "${here}writer" && token=$next
 }
 
-keep_line() {  # before uploads; fails if another cluster has written to the line
+verify_line() {  # before uploads; fails if another cluster has written to the line
     found=$(stored_token) || return 1
     if is_taken; then
         : >"$state/lost"
         echo "ERROR : another cluster writes to the line $line of the store" >&2
         return 1
-    elif [ -z "$found" ]; then  # all has to be copied again
+    elif [ -z "$found" ]; then  # all files must be uploaded again
         : >"$state/lost"
         echo "ERROR : files of the store were deleted" >&2
         return 1
     fi
     token=$found
-    sign
+    rotate_token
 }
 
-notice_rivals() {  # other clusters that have written to the store since this one began to
+detect_other_writers() {  # other clusters that have written to the store since this cluster's line started
     rclone cat closed: --include /writer --include '/lines/*/writer' </dev/null >"$state/writers" || return 1
     rival=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v line="$line" -v born="$born" '$1 != line && $3 > born + 0 { print $3, $1 }' | sort -n | tail -n 1)
-    if [ "$rival" ]; then tell rival "$rival"; else rm -f "$repository/offsite.rival"; fi
+    if [ "$rival" ]; then write_status rival "$rival"; else rm -f "$repository/offsite.rival"; fi
 }

@@ -7,7 +7,7 @@ connect() {
     export RCLONE_CONFIG=/notfound RCLONE_CONFIG_CLOSED_PASSWORD RCLONE_CONFIG_CLOSED_TYPE=crypt RCLONE_CONFIG_CLOSED_REMOTE="store:$HAOP_STORE"
     if [ "$HAOP_LIMIT" != 0 ]; then export RCLONE_BWLIMIT="$HAOP_LIMIT:off"; fi  # of uploads
     export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=3 RCLONE_CONTIMEOUT=10s RCLONE_TIMEOUT=60s
-    export RCLONE_LOG_LEVEL=NOTICE  # since 1.68 that is the level at which rclone says why it failed
+    export RCLONE_LOG_LEVEL=NOTICE  # since 1.68 that is the level at which rclone logs its errors
 }
 
 connect_s3() {
@@ -17,7 +17,7 @@ connect_s3() {
     export RCLONE_CONFIG_STORE_ACCESS_KEY_ID RCLONE_CONFIG_STORE_SECRET_ACCESS_KEY
     export RCLONE_CONFIG_STORE_TYPE=s3 RCLONE_CONFIG_STORE_PROVIDER="$provider"
     export RCLONE_CONFIG_STORE_ENDPOINT="$HAOP_ENDPOINT" RCLONE_CONFIG_STORE_REGION="$HAOP_REGION"
-    # Always in parts: a bucket with object lock wants a checksum, which rclone has only of these.
+    # Always in parts: a bucket with object lock requires a checksum, which rclone sends only for multipart uploads.
     export RCLONE_CONFIG_STORE_NO_CHECK_BUCKET=true RCLONE_CONFIG_STORE_UPLOAD_CUTOFF=0
 }
 
@@ -41,13 +41,13 @@ SFTP
     fi
 }
 
-listed() {  # options and a folder of the store, which may not exist yet
+list_store() {  # options and a folder of the store, which may not exist yet
     status=0
     rclone lsf "$@" </dev/null || status=$?
     [ "$status" -eq 0 ] || [ "$status" -eq 3 ]
 }
 
-upload() {  # a file, its place in the store; it is there whole or not at all
+upload() {  # a file, its path in the store; atomic
     if [ "${HAOP_SFTP:-}" ]; then
         rclone copyto --ignore-times "$1" "$2.part" </dev/null && rclone moveto --ignore-times "$2.part" "$2" </dev/null
     else
@@ -55,7 +55,7 @@ upload() {  # a file, its place in the store; it is there whole or not at all
     fi
 }
 
-why() {  # a file with the errors of rclone: the last reason
+rclone_error() {  # a file with rclone's log: prints the last error
     sed -nE '/Skipping undecryptable|directory not found/d; s/.*Failed to ([^:"]|"[^"]*")*: //p; s/.*(ERROR|CRITICAL)[ :]*//p' "$1" | tail -n 1 |
         sed 's/key mismatch/&: the host has another key than offsite.host_key in haop.toml/' | grep . || echo 'unknown reason'
 }

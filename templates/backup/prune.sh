@@ -1,13 +1,13 @@
-# --- Removing what is too old.
+# --- Pruning expired backups and WAL.
 
-# Each backup, the youngest first, with what becomes of it:
-#   window   it stays with all WAL after it: those of the last HAOP_KEEP seconds and the last one before, so that every moment
-#            since then can be restored; the HAOP_MINIMUM newest; and the parents of these
-#   alone    it stays with the WAL that makes it consistent: an operator keeps it, or it is the last that a drill has restored,
-#            or it is the parent of such a one
-#   doomed   it goes
+# Prints each backup, the newest first, with its retention:
+#   window   kept with all later WAL: the backups of the last HAOP_KEEP seconds and the last one before, so that any point
+#            in that time can be restored; the HAOP_MINIMUM newest; and their parents
+#   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that a drill has restored,
+#            or the parent of such a backup
+#   doomed   expired
 retention() {
-    listing | awk -v since="$(ago "$HAOP_KEEP")" -v minimum="$HAOP_MINIMUM" -v drilled="$(cat "$repository/drilled" 2>/dev/null)" '
+    list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v minimum="$HAOP_MINIMUM" -v drilled="$(cat "$repository/drilled" 2>/dev/null)" '
         { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
         $1 > since { window[$1] = 1 }
         $8 == "kept" || $1 == drilled { alone[$1] = 1 }
@@ -22,33 +22,33 @@ retention() {
         }'
 }
 
-doomed() { retention | awk '$2 == "doomed" { print $1 }'; }
+expired_backups() { retention | awk '$2 == "doomed" { print $1 }'; }
 
 prune() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
-    if [ "${1:-}" = doomed ]; then doomed; return; fi
+    if [ "${1:-}" = doomed ]; then expired_backups; return; fi
     require_writer
-    alone || refuse 'another backup is running, or backups are being removed'
+    lock_backups || refuse 'another backup is running, or backups are being removed'
     exec 8<"$backups"
     if type flock >/dev/null 2>&1 && ! flock -n 8; then refuse 'a restore is reading the backups'; fi
     fates=$(retention)
-    printf '%s\n' "$fates" | while read -r id fate _; do  # none loses its parent before it goes
+    printf '%s\n' "$fates" | while read -r id fate _; do  # the newest first, so a backup is deleted before its parent
         if [ "$fate" != doomed ]; then continue; fi
         mv "$backups/$id" "$backups/.$id"
         rm -rf "$backups/$id".* "$backups/.$id"
-        for name in .info .left .keep .tar.gz /base.tar.gz /backup_manifest /checksums; do tell_copier removed "backups/$id$name"; done
+        for name in .info .left .keep .tar.gz /base.tar.gz /backup_manifest /checksums; do notify_offsite removed "backups/$id$name"; done
         echo "$id"
     done
     prune_wal
     if [ -f "$repository/points" ]; then
-        awk -v since="$(listing | awk -v oldest="$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')" '$1 == oldest { print $7 }')" \
-            '$2 >= since + 0' "$repository/points" | put "$repository/points" || true
+        awk -v since="$(list_backups | awk -v oldest="$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')" '$1 == oldest { print $7 }')" \
+            '$2 >= since + 0' "$repository/points" | write_file "$repository/points" || true
     fi
-    if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | put "$repository/offsite.removed" || true; fi
+    if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | write_file "$repository/offsite.removed" || true; fi
     prune_abandoned
 }
 
-prune_wal() {  # before the window, but for what the backups that stay alone need
+prune_wal() {  # deletes WAL before the window, except the WAL of the backups marked "alone"
     segment_size
     { printf '%s\n' "$fates"; wal_files; } | awk -v size="$size" "$position_of"'
         $2 == "window" && (first == "" || position($3) < first) { first = position($3) }
@@ -61,11 +61,11 @@ prune_wal() {  # before the window, but for what the backups that stay alone nee
         }' | while read -r name; do
         rm -f "$wal/$name"
         name=${name%.zst}
-        tell_copier removed "wal/${name%.gz}.gz"
+        notify_offsite removed "wal/${name%.gz}.gz"
     done
 }
 
-prune_abandoned() {  # but for what a kept backup of an abandoned history needs
+prune_abandoned() {  # except the WAL that a kept backup of an abandoned history needs
     needed=$(printf '%s\n' "$fates" | while read -r id fate begins ends; do
         if [ "$fate" != alone ] || [ ! -e "$backups/$id.left" ]; then continue; fi
         echo "$(segment_name 0 "$(position "$begins")") $(segment_name 0 "$(position "$ends")")"

@@ -1,6 +1,6 @@
 # --- README.txt of the repository.
 
-describe() {
+print_readme() {
     echo "Backups of the PostgreSQL cluster \"$cluster\". To restore them you need only PostgreSQL $major, tar, and zstd or gzip."
     cat <<'TEXT'
 

@@ -1,32 +1,32 @@
-# --- The service: it receives WAL, compresses it, and starts what is due.
+# --- The service: it receives WAL, compresses it, and starts scheduled work.
 
 receive() {
     trap 'exit 0' INT TERM
-    trap end_all EXIT
-    begin_repository anew
+    trap stop_all EXIT
+    init_repository anew
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
-    while sleep 10 && is_running; do sh "$0" tend || true; done &
-    while sleep 30 && is_running; do sh "$0" try due 2>/dev/null || true; done &
+    while sleep 10 && script_is_running; do sh "$0" tend || true; done &
+    while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &
     problem='' failures=0 locked=''
     while :; do
         begun=$(date +%s)
-        begin_repository
+        init_repository
         if prepare 2>"$HAOP_SECRETS/errors"; then
-            say LOG "receive WAL of timeline $timeline"
+            log_line LOG "receive WAL of timeline $timeline"
             problem=
             stream
-        elif [ "$(head -n 1 "$HAOP_SECRETS/errors")" != "$problem" ]; then  # not twice a second the same
+        elif [ "$(head -n 1 "$HAOP_SECRETS/errors")" != "$problem" ]; then  # log each error only once
             problem=$(head -n 1 "$HAOP_SECRETS/errors")
-            say WARNING "no WAL arrives: ${problem:-unknown reason}"
+            log_line WARNING "no WAL arrives: ${problem:-unknown reason}"
         fi
-        # After a failover WAL is wanted at once. If something fails again and again, there is no hurry.
+        # Reconnect quickly after a failover; back off after repeated failures.
         if [ "$(($(date +%s) - begun))" -gt 10 ]; then failures=0; else failures=$((failures + 1)); fi
         if [ "$failures" -gt 60 ]; then sleep 5 4<&- & else sleep 0.5 4<&- & fi
         wait "$!"
     done
 }
 
-end_all() {  # what runs here ends together
+stop_all() {  # stops the whole process group
     status=$?
     trap '' INT TERM EXIT
     if [ "$status" -ne 0 ]; then cat "$HAOP_SECRETS/errors" 2>/dev/null || true; fi
@@ -35,13 +35,13 @@ end_all() {  # what runs here ends together
     exit "$status"
 }
 
-begin_repository() {
+init_repository() {
     if ! mkdir -p "$wal" "$backups"; then refuse "cannot write to $repository: is its disk mounted?"; fi
-    if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { describe | put "$repository/README.txt"; } 2>/dev/null || true; fi
+    if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { print_readme | write_file "$repository/README.txt"; } 2>/dev/null || true; fi
 }
 
 stream() {
-    # To flush each write costs the primary transactions: only if they wait for it. They wait for that name.
+    # --synchronous costs the primary throughput, so it is used only with zero_loss. Commits then wait for this application_name.
     "${bin}pg_receivewal" --no-password --no-loop ${HAOP_ZERO_LOSS:+--synchronous} --status-interval 1 --slot "$slot" --directory "$wal" \
         --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "${HAOP_ZERO_LOSS:+$slot}")" &
     receiver=$!
@@ -51,36 +51,37 @@ stream() {
     compressor=$!
     wait "$receiver" || true
     kill "$watcher" "$compressor" 2>/dev/null || true
-    wait "$compressor" || true  # else it could put a segment back that `prepare` sets aside
+    wait "$compressor" || true  # else it could put a segment back that `prepare` moves to abandoned/
 }
 
-# What pg_receivewal writes to a deleted file counts for the primary, and is lost; also if another folder is there now.
-watch_folder() {  # nor does it go on without this service
+# Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
+watch_folder() {  # also stops it when this script has exited
     place=$(stat -c %d:%i "$wal")
-    while [ "$(stat -c %d:%i "$wal" 2>/dev/null)" = "$place" ] && is_running; do sleep 1 >/dev/null 2>&1; done
+    while [ "$(stat -c %d:%i "$wal" 2>/dev/null)" = "$place" ] && script_is_running; do sleep 1 >/dev/null 2>&1; done
     kill "$receiver"
 }
 
 compress_wal() {
     job=
     trap 'kill "$job" 2>/dev/null || true; exit 0' TERM
-    while is_running; do
+    while script_is_running; do
         compressible >"$HAOP_SECRETS/compressible" 2>/dev/null &
         job=$!
         wait "$job" || true
-        while read -r file && is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
+        while read -r file && script_is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
         sleep 2 &
         job=$!
         wait "$job"
     done >/dev/null 2>&1
 }
 
-# Not the newest file: see unpack_newest. Not one that `compare_received` has yet to read. And not what a standby lacks: before
-# a promotion it may have to read that from here, and with zero_loss the segment before shows that the archive is complete.
+# Prints the segments to compress. Skips the newest file (see unpack_newest), files that `compare_received` has yet to read,
+# and WAL that a standby lacks: a promotion may read that from here, and with zero_loss the previous segment shows that
+# the archive is complete.
 compressible() {
     plain=$(find "$wal" "$repository"/abandoned/*Z -maxdepth 1 -type f -size "${size}c" -name '0*' ! -name '*.zst' ! -name '*.gz' ! -name '*.damaged' || true)
     if [ "$(printf '%s\n' "$plain" | wc -l)" -le 1 ]; then return; fi
-    lacking=$(query "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name <> '$slot'")
+    lacking=$(query_primary "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name <> '$slot'")
     margin=1
     if [ "$HAOP_ZERO_LOSS" ]; then margin=$size; fi
     limit=$(segment_name 0 "$(($(position "${lacking:-7FFFFFFF/0}") - margin))")
@@ -90,10 +91,10 @@ compressible() {
         substr($NF, 9, 16) "" < substr(newest, 9, 16) && substr($NF, 9, 16) "" < limit "" && !index(compared, substr($NF, 1, 24))'
 }
 
-compress() {  # a segment; its time stays, which is that of its last record
-    # The offsite copy replaces a partial one again and again, under one name.
+compress() {  # a segment; keeps its modification time, the time of its last record
+    # The offsite copy replaces a partial segment repeatedly, so its name must stay the same.
     case $1 in *.partial) with='gzip -1' suffix=gz ;; *) with=$packer suffix=$packed ;; esac
-    rm -f "$wal/.packing"  # a program that was told to end may still have it open
+    rm -f "$wal/.packing"  # a terminated compressor may still have it open
     # shellcheck disable=SC2086 # a program with options
     nice -n 19 $with <"$1" >"$wal/.packing" &
     job=$!
@@ -105,21 +106,21 @@ compress() {  # a segment; its time stays, which is that of its last record
     fi
 }
 
-# Whether all WAL of the primary is here. Sets confirmed to the moment of the question, the timeline and the position; the file
-# "current" has the last such answer.
+# Whether all WAL of the primary is here. Sets confirmed to the time of the check, the timeline and the position; the file
+# "current" has the last such result.
 is_current() {
     asked=$(now)
-    answer=$(ask IDENTIFY_SYSTEM 2>/dev/null) || return 1
+    answer=$(primary_command IDENTIFY_SYSTEM 2>/dev/null) || return 1
     read -r _ timeline written _ <<ANSWER
 $answer
 ANSWER
     for _ in $(seq 20); do
-        now=$(received) || return 1
+        now=$(received_lsn) || return 1
         if [ ! -d "$wal" ] || [ -z "$now" ]; then return 1; fi
         if [ "$(position "$now")" -ge "$(position "$written")" ]; then
             sync -d "$wal"/*.partial 2>/dev/null || true
             confirmed="$asked $timeline $written"
-            echo "$confirmed" | put "$repository/current" 2>/dev/null
+            echo "$confirmed" | write_file "$repository/current" 2>/dev/null
             return
         fi
         sleep 0.1
@@ -131,24 +132,24 @@ tend() {  # every ten seconds
     if [ -f "$conflict" ]; then return; fi
     compare_received
     if ! is_current; then
-        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then sh "$0" prune >/dev/null 2>&1 || true; fi  # it is full
+        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then sh "$0" prune >/dev/null 2>&1 || true; fi  # the disk is full
         return
     fi
     if [ -z "$(find "$repository/slots" -mmin -5 2>/dev/null)" ]; then
         if renew_slots; then touch "$repository/slots"; fi
     fi
-    scheduled
+    run_schedule
 }
 
-# A standby that is promoted needs the WAL that the archive does not have yet. Its slot does not move by itself.
-renew_slots() {  # fails unless it has done so on all standbys
+# A standby that is promoted needs the WAL that the archive does not have yet. The archive's slot on a standby does not advance by itself.
+renew_slots() {  # fails unless the slot was recreated on all standbys
     ports=$HAOP_PORTS left=-1
     for host in $HAOP_HOSTS; do
         standby=$(conninfo standby "$HAOP_REPLICATION_USER" "$host" "${ports%% *}")
         ports=${ports#* } left=$((left + 1))
-        answer=$(send "$standby" "READ_REPLICATION_SLOT $slot" 2>/dev/null) || continue
-        case $answer in physical*) send "$standby" "DROP_REPLICATION_SLOT $slot" >/dev/null || continue ;; esac
-        if send "$standby" "CREATE_REPLICATION_SLOT $slot PHYSICAL RESERVE_WAL" >/dev/null; then left=$((left - 1)); fi
+        answer=$(replication_command "$standby" "READ_REPLICATION_SLOT $slot" 2>/dev/null) || continue
+        case $answer in physical*) replication_command "$standby" "DROP_REPLICATION_SLOT $slot" >/dev/null || continue ;; esac
+        if replication_command "$standby" "CREATE_REPLICATION_SLOT $slot PHYSICAL RESERVE_WAL" >/dev/null; then left=$((left - 1)); fi
     done
     [ "$left" -eq 0 ]
 }

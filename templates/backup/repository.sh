@@ -1,4 +1,4 @@
-# --- The files of the repository. README.txt, which readme.sh writes, says what is where.
+# --- The files of the repository. README.txt, which readme.sh writes, describes the layout.
 
 within=
 if [ "${1:-}" = in ]; then
@@ -11,7 +11,7 @@ wal=$repository/wal
 backups=$repository/backups
 received=$repository/received
 
-# For awk: the number that hexadecimal digits stand for.
+# For awk: parses hexadecimal digits.
 number_of='function number(digits,  at, value) {
     for (at = 1; at <= length(digits); at++) value = value * 16 + index("123456789ABCDEF", substr(digits, at, 1))
     return value
@@ -21,16 +21,16 @@ number_of='function number(digits,  at, value) {
 position_of="$number_of"'
     function position(lsn,  half) { split(lsn, half, "/"); return number(half[1]) * 4294967296 + number(half[2]) }'
 
-# Replaces a file by the input. If that fails, as on a full disk, the file stays as it was.
-put() {
+# Replaces a file atomically with the input. If that fails, as on a full disk, the file stays as it was.
+write_file() {
     if cat >"${1%/*}/.new.$$" && sync "${1%/*}/.new.$$" && mv "${1%/*}/.new.$$" "$1"; then return; fi
     rm -f "${1%/*}/.new.$$"
     return 1
 }
 
-append() { { cat "$1" 2>/dev/null || true; printf '%s\n' "$2"; } | put "$1"; }  # file, line
+append() { { cat "$1" 2>/dev/null || true; printf '%s\n' "$2"; } | write_file "$1"; }  # file, line
 
-# What new files are compressed with.
+# The compressor for new files.
 if type zstd >/dev/null 2>&1; then packer='zstd -3 -q --single-thread' packed=zst; else packer='gzip -1' packed=gz; fi
 
 unpack() {  # a file, compressed or not: prints its content
@@ -47,7 +47,7 @@ require_unpacker() {
     fi
 }
 
-stored() {  # the path of a file without compression: prints that of the file that is there
+stored_path() {  # the path of a file without compression: prints the path of the existing file, compressed or not
     for form in '' .zst .gz; do
         if [ -f "$1$form" ]; then
             echo "$1$form"
@@ -71,14 +71,14 @@ segment_size() {
 
 wal_files() { find "$wal" -maxdepth 1 -type f | sed 's|.*/||' | grep -E '^[0-9A-F]{24}' || true; }
 
-# Their names without compression. As pg_receivewal orders them: of two timelines the newer one is last, and what is whole
-# after what is partial.
+# The segments' names without the compression suffix, in pg_receivewal's order: of two timelines the newer one is last, and
+# a complete segment follows a partial one.
 segments() {
     wal_files | sed -nE 's/^([0-9A-F]{24}([.]partial)?)([.]zst|[.]gz)?$/\1/p' | sort -k 1.9,1.24 -k 1.1,1.8 -k 1.25r | uniq
 }
 
-numbered() {  # the segments that have WAL, in order: number, name
-    # A shorter one has none yet: pg_receivewal first fills it with zeros.
+numbered_segments() {  # the segments that have WAL, in order: number, name
+    # A shorter file has no WAL yet: pg_receivewal first fills it with zeros.
     find "$wal" -maxdepth 1 -type f \( -size "${size}c" -o -name '*.zst' -o -name '*.gz' \) |
         sed -nE 's|.*/([0-9A-F]{24}([.]partial)?)([.]zst\|[.]gz)?$|\1|p' |
         awk -v in_four_gib="$((0x100000000 / size))" "$number_of"'
@@ -87,13 +87,13 @@ numbered() {  # the segments that have WAL, in order: number, name
 }
 
 newest_timeline() {
-    newest=$(numbered | cut -d ' ' -f 2 | cut -c -8 | sort | tail -n 1)
+    newest=$(numbered_segments | cut -d ' ' -f 2 | cut -c -8 | sort | tail -n 1)
     echo "$((0x${newest:-0}))"
 }
 
 # A line for each backup, the oldest first: ID PARENT TIMELINE START END KIB ENDED, "kept" or "-", and "yes" if it and its
 # parents are undamaged and belong to the primary's history.
-listing() {
+list_backups() {
     for folder in "$backups"/[0-9]*Z; do
         if [ ! -d "$folder" ] || [ ! -s "$folder.info" ]; then continue; fi
         read -r info <"$folder.info" || true
@@ -104,29 +104,29 @@ listing() {
 }
 
 continuous_from() {  # the number of the segment after the last gap or damage; nothing if there is no WAL
-    numbered | awk -v damaged=" $(tr '\n' ' ' 2>/dev/null <"$repository/damaged")" '
-        # The rest of a partial one may never have arrived, unless another timeline has it.
+    numbered_segments | awk -v damaged=" $(tr '\n' ' ' 2>/dev/null <"$repository/damaged")" '
+        # The rest of a partial segment may never have arrived, unless another timeline has it.
         NR == 1 || $1 > last + 1 || ($1 > last && !whole) { first = $1 }
         index(damaged, " " substr($2, 1, 24) " ") { first = $1 + 1 }
         { whole = ($1 == last && whole) || $2 !~ /partial/; last = $1 }
         END { if (NR) printf "%.0f\n", first }'
 }
 
-newest_restorable() {  # the newest backup that leads to the present; nothing if there is none
+newest_restorable() {  # the newest backup that can be recovered to the present; nothing if there is none
     segment_size
     begin=$(continuous_from)
-    listing | while read -r name _ _ start _ _ _ _ usable; do
+    list_backups | while read -r name _ _ start _ _ _ _ usable; do
         if [ "$usable" = yes ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
     done | tail -n 1
 }
 
-tell_copier() {  # removed or aside, a name: for offsite.sh, which has another copy of what was here
+notify_offsite() {  # removed or aside, a name: records it for offsite.sh, which does the same in the store
     if [ -f "$repository/offsite.begun" ]; then echo "$2" >>"$repository/offsite.$1" || true; fi
 }
 
-ago() { date -u -d "@$(($(date -u +%s) - $1))" +%Y%m%dT%H%M%SZ; }  # seconds
+timestamp_ago() { date -u -d "@$(($(date -u +%s) - $1))" +%Y%m%dT%H%M%SZ; }  # seconds
 
-now() {  # seconds since 1970, with a fraction: much can happen in a second
+now() {  # Unix time with a fraction: whole seconds cannot order events
     at=$(date -u +%s.%N)
     case $at in *N | *.) at=${at%.*}.999 ;; esac
     echo "$at"
@@ -135,20 +135,20 @@ now() {  # seconds since 1970, with a fraction: much can happen in a second
 require_backup() { if [ ! -d "$backups/$1" ]; then refuse "there is no backup $1"; fi; }
 keep() { require_backup "$1" && : >"$backups/$1.keep"; }
 unkeep() { require_backup "$1" && rm -f "$backups/$1.keep"; }
-drilled() { echo "$1" | put "$repository/drilled"; }  # a drill has restored it, so it is the last to go
+drilled() { echo "$1" | write_file "$repository/drilled"; }  # the last backup that a drill has restored is not pruned
 point() { append "$repository/points" "$2 $(now) $1 $3"; }
 undone() { append "$repository/undone" "$1 $(now) $2"; }
-damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | put "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
+damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | write_file "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
 
-restored() {  # a new cluster begins with this repository; offsite.sh gives it a line of its own
+restored() {  # a restored cluster takes over this repository; offsite.sh starts a new line for it
     rm -f "$repository/offsite.copied" "$repository/offsite.backups" "$repository/offsite.rival" "$repository"/offsite.failed-* || true
-    # Where this cannot be written, offsite.sh cannot write either.
+    # If this file cannot be written, offsite.sh cannot write either.
     touch "$repository/offsite.restored" || true
     if [ -e "$repository/fetching" ]; then rm "$repository/fetching"; fi
 }
 
 health() {
-    # While a backup is taken, the service does not check it.
+    # While a backup is taken, the service does not update the file "current".
     if [ -z "${1:-}" ] && [ "$(find "$repository/current" -mmin +1 2>/dev/null)" ]; then is_current || true; fi
     if [ "$confirmed" ]; then
         echo "current $confirmed"
@@ -179,11 +179,11 @@ state() {  # with "alone": of a repository whose cluster is not this one, or is 
     echo "place $repository"
     if [ -f "$repository/fetching" ] || [ -z "$(find "$wal" "$backups" -type f 2>/dev/null | head -n 1)" ]; then echo 'empty yes'; fi
     health checked
-    catalogue "$repository"
+    print_catalogue "$repository"
     segment_size
     echo "text segment_size $size"
     cd "$repository"
-    # Files may be renamed meanwhile, and a list that lacks one would show a gap. Each is there in one of two passes.
+    # Files may be renamed meanwhile, and a list that lacks one would show a gap. Each file appears in at least one of two passes.
     for _ in 1 2; do find wal abandoned -maxdepth 2 -type f -exec stat -c 'file %n %s %Y' {} + 2>/dev/null || true; done | sort -u
     find backups -mindepth 2 -maxdepth 2 \( -name 'base.tar.*' -o -name backup_manifest -o -name PG_VERSION \) \
         -exec stat -c 'file %n %s %Y' {} + 2>/dev/null || true

@@ -1,6 +1,6 @@
-# --- Restores. They read the repository, and neither write to it nor ask a server of the cluster.
+# --- Restores. They read the repository, and neither write to it nor query a server of the cluster.
 
-fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_command
+fetch() {  # WAL file name, destination: PostgreSQL's restore_command
     segment_size
     case $1 in
         *.history)
@@ -8,7 +8,7 @@ fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_c
             # PostgreSQL gives the new timeline the first number that has no file, and standbys need one for each number.
             [ "$((0x${1%.*}))" -le "$HAOP_HIGHEST" ] && echo '# of another node' >"$2" ;;
         # The next timeline begins with a copy of that segment, and the archive may have received only the copy. The rest
-        # must go: PostgreSQL reads ahead, and takes a page of another timeline for the end of the WAL.
+        # is zeroed: PostgreSQL reads ahead, and takes a page of another timeline for the end of the WAL.
         ????????"$(printf '%s' "$HAOP_FORK" | cut -c 9-24)")
             read_segment "${HAOP_FORK%:*}" "$2" && truncate -s "${HAOP_FORK#*:}" "$2" && truncate -s "$size" "$2" ;;
         *) read_segment "$1" "$2" ;;
@@ -16,16 +16,16 @@ fetch() {  # the name of a file of WAL, where PostgreSQL wants it: its restore_c
 }
 
 # Makes the data directory HAOP_PLACE of a backup, and recovers it along a timeline until the record at an LSN. The
-# server that does so answers nobody: it has no network, no jobs, and no subscriptions. Then, by its purpose:
+# recovering server is isolated: it has no network, no jobs, and no subscriptions. Then, by its purpose:
 #
 #   primary NOTE            the data directory stays, as that of a stopped primary, with that note in its history file.
-#                           Prints what `examine` finds
+#                           Prints the output of `list_problems`
 #   separate NOTE           the same, with its subscriptions disabled: they would take the changes away from the original
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks all indexes, prints the rows, and deletes the data directory
 #
-# If a backup differs from its manifest, it prints the line "damaged ID" to its errors.
+# If a backup differs from its manifest, it prints the line "damaged ID" to standard error.
 recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest number of a timeline, purpose
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
@@ -35,23 +35,23 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     private=$(mktemp -d /tmp/haop.XXXXXX)
     server='' watcher=''
     trap 'exit 143' INT TERM PIPE
-    trap discard EXIT
+    trap clean_up_restore EXIT
     if type flock >/dev/null 2>&1; then
         exec 5>"${folder%/*}/restore.lock"
         if ! flock -n 5; then
-            folder=  # nothing of the other one is to be deleted
+            folder=  # do not delete the other restore's files
             refuse 'another restore is running'
         fi
     fi
     if [ -z "${HAOP_UNWATCHED:-}" ]; then
         exec 6<&0
-        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # its input ends with the haop that wants the result
+        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # the input closes when the calling haop exits
         watcher=$!
     fi
     exec 7<"$backups"  # see prune
     if type flock >/dev/null 2>&1; then flock -s 7; fi
     require_unpacker
-    end_leftover
+    kill_leftover_server
     assemble
     progress 'replay WAL'
     replay
@@ -70,24 +70,24 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     esac
 }
 
-parents() {  # ID: the backup and all that it needs, the oldest first; its sizes in KiB
-    listing | sort -r | awk -v wanted="$1" '$1 == wanted { print $1, $6; wanted = $2 }' | sort
+backup_chain() {  # ID: the backup and its parents, the oldest first, each with its size in KiB
+    list_backups | sort -r | awk -v wanted="$1" '$1 == wanted { print $1, $6; wanted = $2 }' | sort
 }
 
-space_for() {  # ID: the KiB that its restore needs. Without hard links, the parts of a chain are there beside the result
-    parents "$1" | awk -v major="$major" '{ sum += $2 } END { printf "%.0f", (NR > 1 && major < 18 ? 2 : 1) * sum }'
+space_for() {  # ID: the KiB that its restore needs. Without hard links, the backups of a chain need space in addition to the result
+    backup_chain "$1" | awk -v major="$major" '{ sum += $2 } END { printf "%.0f", (NR > 1 && major < 18 ? 2 : 1) * sum }'
 }
 
 assemble() {  # a data directory as it was when the backup was taken
-    needed=$(parents "$id" | cut -d ' ' -f 1)
+    needed=$(backup_chain "$id" | cut -d ' ' -f 1)
     if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
     rm -rf "$folder" "$folder.parts"
     kib=$(space_for "$id") room=$(df -Pk "${folder%/*}" | awk 'NR == 2 { print $4 }')
     if [ "$kib" -gt "$room" ]; then
         refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB: free some space"
     fi
-    if [ "$purpose" = audit ]; then  # it is never urgent; a small one is over before commits notice it
-        yield_processors
+    if [ "$purpose" = audit ]; then  # an audit is never urgent; a small one finishes before it delays commits
+        lower_priority
         if [ "$kib" -gt 262144 ]; then gentle=yes; fi
     fi
     set --
@@ -101,7 +101,7 @@ assemble() {  # a data directory as it was when the backup was taken
     else
         if [ "$major" -ge 18 ]; then set -- --link "$@"; fi
         "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
-        paced || refuse "pg_combinebackup failed: $(reason "$(cat "$private/log")")"
+        wait_throttled || refuse "pg_combinebackup failed: $(error_of "$(cat "$private/log")")"
     fi
     rm -rf "$folder.parts" "$folder/backup_manifest"
     # Programs that copy a repository may leave out empty folders, and modes.
@@ -110,9 +110,9 @@ assemble() {  # a data directory as it was when the backup was taken
         subtrans tblspc twophase wal/archive_status; do mkdir -p "$folder/pg_$part"; done
 }
 
-extract() {  # ID, where to
+extract() {  # ID, destination
     mkdir -p "$2"
-    if archive=$(stored "$backups/$1/base.tar"); then
+    if archive=$(stored_path "$backups/$1/base.tar"); then
         if ! is_intact "$backups/$1"; then
             echo "damaged $1" >&2
             refuse "backup $1 is damaged: its archive or its manifest differs from the checksums"
@@ -122,17 +122,17 @@ extract() {  # ID, where to
     else
         cp -R "$backups/$1/." "$2" 2>"$private/log" &
     fi
-    if paced && [ ! -e "$private/unsound" ] && "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$2" 2>"$private/log"; then
+    if wait_throttled && [ ! -e "$private/unsound" ] && "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$2" 2>"$private/log"; then
         return
     fi
     if ! head -c 1048576 /dev/zero 2>/dev/null >"$2/room"; then refuse "the disk of $folder is full: free some space"; fi
     echo "damaged $1" >&2
-    refuse "backup $1 is damaged: $(reason "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
+    refuse "backup $1 is damaged: $(error_of "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
 }
 
 # With blocks of 10 KiB and a pipe of 64 KiB, tar and zstd spend half of the time on waking each other. BusyBox ignores the
 # variable, and Alpine has no Perl: there it only takes longer.
-untar() {  # where to; replaces its shell, so that `paced` can stop it
+untar() {  # destination; replaces its shell, so that `wait_throttled` can stop it
     if [ -z "$gentle" ]; then
         export TAR_OPTIONS=--blocking-factor=128
         perl -e 'fcntl STDIN, 1031, 1048576' 2>/dev/null || true  # F_SETPIPE_SZ
@@ -140,21 +140,21 @@ untar() {  # where to; replaces its shell, so that `paced` can stop it
     exec tar -xf - -C "$1"
 }
 
-# What nobody waits for leaves processors and disk to the cluster.
-yield_processors() {
+# Background work yields CPU and disk to the cluster.
+lower_priority() {
     renice -n 19 -p "$$" >/dev/null 2>&1 || true
     ionice -c 3 -p "$$" >/dev/null 2>&1 || true
 }
 
 # Waits for the program that was just started to write the copy. If gentle, it runs in short slices: at full speed, each commit
-# of the cluster would wait for it, if both are on one disk. The program has the locks of this script, also when that was killed.
-paced() {
+# of the cluster would wait for it, if both are on one disk. The program inherits this script's locks, so it is killed when the script has died.
+wait_throttled() {
     worker=$!
     {
         trap '' INT TERM
-        while is_running; do
+        while script_is_running; do
             sleep 0.5
-            # What is written now is not waited for at the end.
+            # Flushing during the copy shortens the final flush.
             case $purpose in primary | separate | standby) flush "${folder%/*}" ;; esac
         done
         kill -KILL "$worker"  # it may be stopped
@@ -173,7 +173,7 @@ paced() {
     return "$status"
 }
 
-# To delete much at once can keep the disk longer than to write it.
+# Truncates large files in steps: deleting much at once can block the disk for longer than writing it.
 shrink_copy() {
     find "$folder" -type f -size +8192k -exec stat -c '%s %n' {} + | while read -r bytes file; do
         while [ "$bytes" -gt 0 ]; do
@@ -185,8 +185,8 @@ shrink_copy() {
     done
 }
 
-# The server reads no configuration file: today's settings may not fit the data, and those of then may name files that are
-# gone. What recovery needs is in the control file. It writes without fsync: `finish` flushes what is to stay.
+# The server reads no configuration file: the current settings may not fit the data, and the backup's may name missing
+# files. The control file has the settings that recovery needs. fsync is off: `finish` flushes a copy that is kept.
 replay() {
     sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
         "$folder/postgresql.auto.conf" >"$private/auto.conf"
@@ -231,27 +231,27 @@ finish() {  # the note for the history file
             if [ ! -f "$folder/pg_wal/$name" ]; then (fetch "$name" "$folder/pg_wal/$name"); fi
         done
         file=$(find "$folder/pg_wal" -name '????????.history' | sort | tail -n 1)
-        # It takes the place of PostgreSQL's reason for the new timeline.
+        # The note replaces PostgreSQL's reason for the new timeline.
         awk -F '\t' -v note="haop restore at=$(now) $1" '
             NF { if (last) print last; last = $0; entry = $1 "\t" $2 } END { print entry "\t" note }' "$file" >"$private/history"
         cat "$private/history" >"$file"
     fi
-    # To flush the file system would not tell whether all could be written, but makes this quick.
+    # Flushing the file system does not report write errors, but makes initdb's fsyncs quick.
     flush "$folder"
     "${bin}initdb" --sync-only --pgdata "$folder" >/dev/null
-    echo "backup $id" >"$folder/restored"  # node.sh looks for it
+    echo "backup $id" >"$folder/restored"  # node.sh reads this marker
     flush "$folder"
     stays=yes
 }
 
-end_leftover() {  # the server of a restore that was killed
+kill_leftover_server() {  # the server of a restore that was killed
     left=$(head -n 1 "$folder/postmaster.pid" 2>/dev/null) || return 0
     if [ "$(readlink "/proc/$left/cwd")" = "$folder" ]; then kill -KILL "$left"; fi
 }
 
 progress() { echo "haop: $1" >&2; }
 
-discard() {
+clean_up_restore() {
     trap '' INT TERM PIPE
     # shellcheck disable=SC2086 # none, or one
     kill "$ticker" $watcher 2>/dev/null || true
@@ -268,14 +268,14 @@ discard() {
     if [ "$folder" ] && [ -z "$stays" ]; then rm -rf "$folder" "$folder.parts"; fi
 }
 
-own() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U postgres "$@"; }  # session in the copy
+psql_in_copy() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U postgres "$@"; }  # session in the copy
 
-as_owner() { own -U "$owner" "$@"; }
+as_owner() { psql_in_copy -U "$owner" "$@"; }
 
-# The superuser may have had another password then. haop logs in with it, and gives the other roles theirs.
+# The backup may have an older superuser password. haop logs in with the current one, and then sets the other roles' passwords.
 primary() {
-    examine
-    own -d postgres >/dev/null <<'SQL'
+    list_problems
+    psql_in_copy -d postgres >/dev/null <<'SQL'
 SET log_min_error_statement = panic; SET log_statement = none; SET log_min_duration_statement = -1;
 SET default_transaction_read_only = off;
 \set password `cat "$HAOP_PASSWORD_FILE"`
@@ -285,24 +285,24 @@ SQL
 
 separate() {
     primary
-    own -d postgres -c 'SET default_transaction_read_only = off' \
+    psql_in_copy -d postgres -c 'SET default_transaction_read_only = off' \
         -c "WITH changed AS (UPDATE pg_subscription SET subenabled = false, subslotname = NULL RETURNING subname)
             SELECT 'disabled x' || encode(textsend(subname::text), 'hex') FROM changed"
 }
 
-# Names are printed as an x and their bytes in hexadecimal: any text can be one.
+# Names are printed as an x and their bytes in hexadecimal: a name can contain any character.
 #
 #   unopened NAME           a database that cannot be opened: it was being dropped, or its files are missing
 #   prepared NAME DATABASE  a prepared transaction that is still open
-examine() {
-    own -d postgres -F ' ' <<'SQL' >"$private/databases"
+list_problems() {
+    psql_in_copy -d postgres -F ' ' <<'SQL' >"$private/databases"
 SELECT 'x' || encode(textsend(datname::text), 'hex'), regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
     FROM pg_database WHERE datallowconn OR datconnlimit = -2
 SQL
     while read -r name address; do
-        if ! own -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
+        if ! psql_in_copy -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
     done <"$private/databases"
-    own -d postgres -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
+    psql_in_copy -d postgres -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
 }
 
 audit() {
@@ -312,7 +312,7 @@ audit() {
         echo damaged
     fi
     owner=haop_reader_$$  # not the superuser: see table
-    own -d "$1" -v reader="$owner" >&2 <<'SQL'
+    psql_in_copy -d "$1" -v reader="$owner" >&2 <<'SQL'
 CREATE ROLE :"reader" LOGIN;
 GRANT pg_read_all_data TO :"reader";
 SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'reader') \gexec

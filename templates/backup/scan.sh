@@ -1,9 +1,9 @@
 # --- Reading WAL. PostgreSQL takes a damaged record for the end of the WAL, so a restore reads all of it first.
 
-# Copies a segment, in whatever form and folder it is, and sets was to whole, partial or short. What can be read of a damaged
-# file is filled up with zeros: the checksums of its records tell how much of it is sound.
-read_segment() {  # its name, where to; returns 1 if there is none
-    # It may be completed and compressed meanwhile, so it is looked for again, in the order in which it gets its names.
+# Copies a segment, from any folder and compression, and sets was to whole, partial or short. The readable part of a
+# damaged file is padded with zeros: the checksums of its records show how much of it is valid.
+read_segment() {  # name, destination; returns 1 if there is none
+    # The segment may be completed and compressed meanwhile, so the names are tried again, in the order of the renames.
     for form in .zst .gz '' .zst .gz .partial .partial.gz '' .zst .gz .damaged; do
         if read_file "$wal/$1$form" "$2"; then return; fi
     done
@@ -19,7 +19,7 @@ read_file() {
     case $1 in *.partial*) was=partial ;; *) was=whole ;; esac
     if ! problem=$(unpack "$1" 2>&1 >"$2"); then
         if [ ! -e "$1" ]; then return 1; fi
-        # No verdict on the repository if the copy is what failed.
+        # Do not report damage if the destination is full.
         if ! head -c "$size" /dev/zero 2>/dev/null >"$2.room"; then refuse "no room for a segment in ${2%/*}: $problem"; fi
         rm "$2.room"
     fi
@@ -37,8 +37,8 @@ read_file() {
 #                   the end of the backup, the last record of the backup
 #   commit TIME     of the last commit before the limit
 #   later LSN       where the first such record after the limit begins
-#   end LSN         of the last sound record
-#   damaged NAME    the segment in which a record is not sound
+#   end LSN         of the last valid record
+#   damaged NAME    the segment with the first invalid record
 scan() {  # LSN, the end of the backup or "-", time, LSN, runs
     begin=$1 consistent=$2 until_time=$3 until_lsn=$4
     shift 4
@@ -57,7 +57,7 @@ scan() {  # LSN, the end of the backup or "-", time, LSN, runs
     if [ "$stop" ]; then echo "stop $stop"; fi
 }
 
-read_segments() {  # the function that finds stop, commit and later in some of them
+read_segments() {  # the function that finds stop, commit and later in a batch of segments
     finder=$1 from=$begin stop='' commit='' later='' end='' damaged='' unread=0
     rm -f "$work"/0*
     while read -r of number; do
@@ -67,7 +67,7 @@ read_segments() {  # the function that finds stop, commit and later in some of t
         if [ "$unread" -lt 8 ]; then continue; fi
         read_records
         if [ "$later$damaged" ]; then break; fi
-        forget_read
+        delete_read_segments
     done <"$work/list"
     if [ "$unread" -gt 0 ]; then read_records; fi
 }
@@ -95,8 +95,8 @@ FOUND
 }
 
 # Deletes the segments before the last complete record. The next ones are read from its beginning: pg_waldump fails where it
-# finds no complete record, also if that is only because one is longer than they are.
-forget_read() {
+# finds no complete record, also if one record is merely longer than the batch.
+delete_read_segments() {
     back=8192
     while [ "$(($(position "$end") - back))" -gt "$(position "$from")" ]; do
         found=$(dump_from "$(lsn_of "$(($(position "$end") - back))")" 2>/dev/null | sed -n 's|^rmgr: [^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p' | tail -n 1)
@@ -120,7 +120,7 @@ transactions() {
         $1 == "rmgr:" {
             text = substr($0, index($0, "desc: ") + 6)
             if (text !~ /^(COMMIT|ABORT|PREPARE)/) next
-            # Its name may look like a time.
+            # The name of a prepared transaction may look like a time.
             if (match(text, /^PREPARE gid .*: [0-9][0-9][0-9][0-9]-/)) text = substr(text, RLENGTH - 4)
             if (!match(text, /[0-9]+-[0-9]+-[0-9]+ [0-9]+:[0-9]+:[0-9]+[.][0-9]+/)) next
             at = substr(text, RSTART, RLENGTH)

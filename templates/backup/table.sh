@@ -1,11 +1,11 @@
 # --- Tables of a restored copy, for haop to load into the cluster.
 
-# The SQL is haop/backup/sql: it moves what is to be restored into schemas whose names begin with NEW, creates a
-# role NEW that can only read, and writes two files. Prints a line with the manifest; a line with the number of bytes of what
-# creates the objects and of what completes them; both texts; and the rows of each table, which end with a line "\.".
+# The SQL is haop/backup/sql: it moves the selected objects into schemas whose names begin with NEW, creates a
+# role NEW that can only read, and writes two files. Prints a line with the manifest; a line with the sizes in bytes of the
+# pre-data and post-data sections; both texts; and the rows of each table, which end with a line "\.".
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...
     owner=$2
-    own -d postgres -v name="$1" >/dev/null <<'SQL'
+    psql_in_copy -d postgres -v name="$1" >/dev/null <<'SQL'
 SELECT set_config('haop.database', :'name', false);
 DO $$ BEGIN
     UPDATE pg_database SET datallowconn = true, datconnlimit = -1
@@ -22,8 +22,8 @@ SQL
     shift 4
     printf '%s\n' "$@" >"$private/live"
     options=$PGOPTIONS
-    if [ "$major" -ge 17 ]; then options="$options -c event_triggers=off"; fi  # one may run at login
-    (PGOPTIONS=$options own -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)
+    if [ "$major" -ge 17 ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
+    (PGOPTIONS=$options psql_in_copy -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)
     dump pre-data
     dump post-data
     cat "$private/manifest"

@@ -1,5 +1,5 @@
-# --- The service restores the newest backup beside the repository, by a server that nobody can reach, and deletes it: else
-# nobody would know that it can be restored.
+# --- The restore test. The service restores the newest backup in the repository's folder trial/, with a server that accepts
+# no network connections, and deletes the copy. This proves that the backup can be restored.
 
 try() {
     segment_size
@@ -7,16 +7,16 @@ try() {
     if [ "${1:-}" ] && ! is_time_to_try; then return; fi
     require_writer
     if [ -z "$id" ]; then refuse 'no backup can be restored to the present'; fi
-    yield_processors
+    lower_priority
     if output=$(restore_for_test 2>&1); then
-        echo "$id" | put "$repository/tried"
+        echo "$id" | write_file "$repository/tried"
         rm -f "$repository/untried"
-        say LOG "restored backup $id for a test"
+        log_line LOG "restored backup $id for a test"
         return
     fi
-    why="backup $id: $(reason "$output")"
-    say ERROR "the test of $why"
-    printf '%s\n' "$why" | put "$repository/untried"
+    why="backup $id: $(error_of "$output")"
+    log_line ERROR "the test of $why"
+    printf '%s\n' "$why" | write_file "$repository/untried"
     return 1
 }
 
@@ -28,11 +28,11 @@ is_time_to_try() {  # in the night, when the schedule has just taken a backup
 
 restore_for_test() {
     read -r _ _ _ start end _ <"$backups/$id.info"
-    # Of each number the newest timeline. The one that is being written is left out, unless the backup ends in it.
-    runs=$(numbered | awk -v first="$(($(position "$start") / size))" -v last="$(($(position "$end") / size))" "$number_of"'
+    # For each segment number the newest timeline. The segment that is being written is skipped, unless the backup ends in it.
+    runs=$(numbered_segments | awk -v first="$(($(position "$start") / size))" -v last="$(($(position "$end") / size))" "$number_of"'
         $1 >= first { timeline[$1] = number(substr($2, 1, 8)); newest = $1; partial = $2 ~ /partial/ }
         END { for (at = first; at <= (partial && newest > last ? newest - 1 : newest); at++) printf "%s:%.0f:%.0f\n", timeline[at], at, at }')
-    # Replay adds at most what the WAL has. And the archive must not run out of space.
+    # Replay adds at most the size of the WAL. And the archive must not run out of space.
     read -r total free <<SPACE
 $(df -Pk "$repository" | awk 'NR == 2 { print $2, $4 }')
 SPACE
@@ -56,7 +56,7 @@ SPACE
     rm -rf "$repository/trial"
     printf '%s\n' "$answer"
     for part in $(printf '%s\n' "$answer" | sed -n 's/^damaged //p'); do
-        echo 'a file differs from the manifest' | put "$backups/$part.unusable"
+        echo 'a file differs from the manifest' | write_file "$backups/$part.unusable"
     done
     if [ "$status" -eq 0 ] && ! printf '%s\n' "$answer" | grep -qx whole; then refuse 'pg_amcheck found damage'; fi
     return "$status"

@@ -1,7 +1,7 @@
 # --- In a container, root gives the folders and the secrets to the servers' user, and switches to that user.
 
-own_repository() {
-    # Its files belong to another user if they were copied, or if the image was changed. Files of others stay theirs.
+chown_repository() {
+    # Its files belong to another user if they were copied, or if the image was changed. A folder with foreign files keeps its owner.
     if [ -f "$HAOP_REPOSITORY/system_identifier" ]; then
         if [ "$(find "$HAOP_REPOSITORY" -maxdepth 2 ! -user postgres | head -n 1)" ]; then
             find "$HAOP_REPOSITORY" ! -user postgres -exec chown -h postgres:postgres {} +
@@ -16,7 +16,7 @@ if [ "$image" ] && [ "$(id -u)" = 0 ]; then
         mkdir -p "${HAOP_PLACE%/*}"
         chown -h postgres:postgres "${HAOP_PLACE%/*}"
     else
-        own_repository || true  # a repository that is mounted read-only can still be restored
+        chown_repository || true  # a repository that is mounted read-only can still be restored
         mkdir -p "$HAOP_SECRETS"
         cp /run/secrets/* "$HAOP_SECRETS/"
         chmod -R u=rwX,go= "$HAOP_SECRETS"

@@ -1,22 +1,22 @@
 # --- One cluster writes to a repository. Clusters that were restored from it have the same system identifier, so each gets a
-# name as a writer, which the restore notes in the history file of its timeline, with the name of the writer before ("-": the first).
+# writer name, which the restore records in the history file of its timeline, with the previous writer's name ("-": the first).
 
 conflict=$HAOP_SECRETS/conflict  # why this cluster must not write here
 
-writer() {  # of the text of a history file: its name, and that of the one before
+writer_of() {  # reads a history file; prints its writer and the previous writer
     sed -n 's/.*haop restore .* writer=\([^ ]*\) after=\([^ ]*\).*/\1 \2/p' | awk '{ last = $0 } END { print NR ? last : "- -" }'
 }
 
 had_archive() {
-    if [ "$patroni" ]; then  # it creates the slot before there is an archive, so this service keeps a note in its own volume
+    if [ "$patroni" ]; then  # Patroni creates the slot before there is an archive, so this service keeps a marker in its own volume
         [ "$(cat /etc/haop/.archived)" = "$system" ]
     else
-        [ "$(ask "READ_REPLICATION_SLOT $slot" | cut -d ' ' -f 1)" ]
+        [ "$(primary_command "READ_REPLICATION_SLOT $slot" | cut -d ' ' -f 1)" ]
     fi
 }
 
-identify() {  # sets timeline, history and written, the end of the WAL, of the primary; returns 1 if there is none
-    answer=$(ask IDENTIFY_SYSTEM) || return 1
+identify_primary() {  # sets timeline, history and written, the end of the WAL, of the primary; returns 1 if there is none
+    answer=$(primary_command IDENTIFY_SYSTEM) || return 1
     read -r system timeline written _ <<ANSWER
 $answer
 ANSWER
@@ -27,14 +27,14 @@ ANSWER
     known=$(cat "$repository/system_identifier" 2>/dev/null || true)
     if [ -z "$known" ]; then
         if had_archive; then : >"$repository/anew"; fi
-        echo "$system" | put "$repository/system_identifier" || return 1
+        echo "$system" | write_file "$repository/system_identifier" || return 1
     elif [ "$system" != "$known" ]; then
         refuse "$repository has the backups of another cluster (system identifier $known): choose another folder in haop.toml"
     fi
     if [ "$patroni" ] && ! had_archive; then printf '%s\n' "$system" >/etc/haop/.archived; fi
 }
 
-stand_back() {  # why
+report_conflict() {  # reason
     exec 4<&-
     locked=
     echo "$1" | tee "$conflict" >&2
@@ -43,29 +43,29 @@ stand_back() {  # why
 
 require_writer() { if [ -f "$conflict" ]; then refuse "$(cat "$conflict")"; fi; }
 
-claim() {  # fails unless the primary's cluster may write here
+claim_repository() {  # fails unless the primary's cluster may write here
     # The lock lasts as long as this service.
     if [ "$locked" != "$(stat -c %d:%i "$wal")" ] && type flock >/dev/null 2>&1; then
         exec 4<"$wal"
-        flock -n 4 || stand_back "another running cluster writes to $repository" || return 1
+        flock -n 4 || report_conflict "another running cluster writes to $repository" || return 1
         locked=$(stat -c %d:%i "$wal")
     fi
-    ours=$(printf '%s\n' "$history" | writer)
-    last=$(grep -ls '^[0-9].*[[:space:]].*/' "$wal"/*.history | tail -n 1)  # that is not damaged
-    theirs=$(writer <"${last:-/dev/null}")
+    ours=$(printf '%s\n' "$history" | writer_of)
+    last=$(grep -ls '^[0-9].*[[:space:]].*/' "$wal"/*.history | tail -n 1)  # the newest undamaged one
+    theirs=$(writer_of <"${last:-/dev/null}")
     if [ -z "$(wal_files | head -n 1)" ] || [ "${ours% *}" = "${theirs% *}" ]; then
         :
     elif [ -d "$repository/displaced/${ours% *}" ]; then
-        stand_back "the cluster that this one was restored from writes to $repository again" || return 1
+        report_conflict "the cluster that this one was restored from writes to $repository again" || return 1
     elif [ "${ours#* }" != "${theirs% *}" ] || [ "${ours% *}" = - ]; then
-        take_back || stand_back "another cluster was restored from $repository, and has written to it" || return 1
+        displace_rehearsal || report_conflict "another cluster was restored from $repository, and has written to it" || return 1
     fi
     rm -f "$conflict"
 }
 
-# A cluster was restored from this repository while the primary's was only stopped: a rehearsal. What it has written goes to
-# displaced/, as a complete repository of hard links. Its timelines must go: the primary's cluster will use their numbers.
-take_back() {
+# A cluster was restored from this repository while the primary's was only stopped: a rehearsal. Its files are moved to
+# displaced/, as a complete repository of hard links. Its timelines must be removed: the primary's cluster will use their numbers.
+displace_rehearsal() {
     first=$(awk -v name="${ours% *}" '$NF == "after=" name && $(NF - 1) != "writer=" name { print FILENAME; exit }' "$wal"/*.history 2>/dev/null)
     if [ -z "$first" ]; then return 1; fi
     other=$repository/displaced/${theirs% *}
@@ -78,16 +78,16 @@ take_back() {
             mv "$repository/.displaced" "$other" || return 1
     fi
     foreign=$(basename "$first" .history)
-    say WARNING "a cluster that was restored from this repository has written to it: its WAL and backups are in $other"
+    log_line WARNING "a cluster that was restored from this repository has written to it: its WAL and backups are in $other"
     for info in "$backups"/*.info; do
         if [ -f "$info" ] && [ "$(cut -d ' ' -f 3 "$info")" -ge "$((0x$foreign))" ]; then rm -rf "${info%.info}" "${info%.info}".*; fi
     done
     grep -lxF "${theirs% *}" "$backups"/*.left /dev/null 2>/dev/null | while read -r mark; do rm "$mark"; done
-    if [ -f "$repository/points" ]; then awk -v foreign="$((0x$foreign))" '$4 < foreign' "$repository/points" | put "$repository/points"; fi
+    if [ -f "$repository/points" ]; then awk -v foreign="$((0x$foreign))" '$4 < foreign' "$repository/points" | write_file "$repository/points"; fi
     rm -f "$repository/current"
-    touch "$repository/offsite.restored" || return 1  # the line that the repository remembers is the other cluster's
-    bring_back "$(chain "$timeline" "$history" | sed "s|-\$|$written|")" || return 1
-    # Its history files go last: until then a start after a crash comes here again.
+    touch "$repository/offsite.restored" || return 1  # the recorded offsite line belongs to the other cluster
+    restore_abandoned "$(timeline_chain "$timeline" "$history" | sed "s|-\$|$written|")" || return 1
+    # The history files are deleted last, so that a start after a crash repeats this function.
     find "$wal" "$repository/abandoned" -type f 2>/dev/null | awk -F / -v foreign="$foreign" '
         $NF ~ /^[0-9A-F]/ && substr($NF, 1, 8) "" >= foreign "" { print ($NF ~ /history/ ? 0 : 1), $0 }' | sort -r |
         while read -r _ file; do rm "$file"; done

@@ -1,10 +1,10 @@
 # --- HAProxy's configuration.
 
-# The servers see only this address, so what pg_hba.conf would refuse is refused here.
-sources() {
+# The servers see only the endpoint's address, so the endpoint enforces the address rules of pg_hba.conf.
+allowed_sources() {
     echo "127.0.0.0/8 $HAOP_ALLOW"
     if [ -z "$in_container" ]; then return; fi
-    # The networks of this container, as "samenet" there. The kernel prints the lowest byte first.
+    # The networks of this container, like "samenet" in pg_hba.conf. The kernel prints the lowest byte first.
     while read -r _ network gateway _ _ _ _ mask _; do
         if [ "$gateway" = 00000000 ] && [ "$mask" != 00000000 ]; then echo "$(dotted "$network")/$(dotted "$mask")"; fi
     done </proc/net/route
@@ -26,7 +26,7 @@ listen nodes
 $(for address in $HAOP_BIND; do echo "    bind $address:$HAOP_PORT"; done)
     ${HAOP_SOCKET:+bind unix@$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT mode 666}
     # Clients of the socket have no address, which "0.0.0.0/0" does not match.
-    acl admitted src $(sources | tr '\n' ' ')
+    acl admitted src $(allowed_sources | tr '\n' ' ')
     tcp-request connection reject if { src 0.0.0.0/0 } !admitted
     tcp-request inspect-delay $((HAOP_WAIT + 5))s
     tcp-request content lua.await_server
@@ -37,8 +37,8 @@ $(for address in $HAOP_BIND; do echo "    bind $address:$HAOP_PORT"; done)
     clitcpka-intvl 5s
     clitcpka-cnt 4
     option srvtcpka
-    # A connection may be let through just before its server is known to be gone. It is tried again after this time, and then
-    # comes back here to wait.
+    # A connection may be admitted just before its server is detected as down. It is retried after this time, and then
+    # returns to this listener to wait.
     timeout connect 50ms
     retries 200
     option redispatch 1

@@ -12,9 +12,9 @@ copy_secrets() {
 }
 
 if [ "$(id -u)" = 0 ] && [ "${1:-serve}" = serve ]; then
-    # A second project of the same files, as for tests, used to get an empty database of its own.
+    # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
-        say FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: start another project without haop's lines; if it was renamed, change the name in those lines" >&2
+        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: start another project without haop's lines; if it was renamed, change the name in those lines" >&2
         exit 78
     fi
     mkdir -p "$HAOP_SECRETS"

@@ -2,32 +2,32 @@
 
 serve() {
     haproxy=$(command -v haproxy || echo /usr/sbin/haproxy)
-    if [ ! -x "$haproxy" ]; then say FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
+    if [ ! -x "$haproxy" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     rm -f "$HAOP_STATE"/*
     configure >"$HAOP_STATE/haproxy.cfg"
     cd "${0%/*}"
-    follow_all &
+    watch_nodes &
     server=
     trap 'kill "$server" 2>/dev/null || true; exit 0' INT TERM
     while :; do
-        # follow.lua logs what happens; HAProxy would log the same in terms of its own.
+        # follow.lua logs each change of the route; HAProxy's own log would repeat it.
         HAOP_PARENT=$$ "$haproxy" -db -f "$HAOP_STATE/haproxy.cfg" 2>"$HAOP_STATE/errors" &
         server=$!
         if wait "$server" || [ "$?" -le 128 ]; then break; fi
-        say WARNING 'HAProxy was killed: start it again'
+        log_line WARNING 'HAProxy was killed: start it again'
     done
-    say FATAL "HAProxy has ended: $(grep ALERT "$HAOP_STATE/errors" | head -n 2)" >&2
+    log_line FATAL "HAProxy has ended: $(grep ALERT "$HAOP_STATE/errors" | head -n 2)" >&2
     exit 1
 }
 
 hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }
 resume() { rm -f "$HAOP_STATE/hold"; }
 forget() { date +%s >"$HAOP_STATE/forget"; }
-check() { ask 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
+check() { query 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
 settings() { echo "$HAOP_SCRIPT $HAOP_ALLOW"; }
 
 case ${1:-serve} in
     check | forget | hold | resume | serve | settings) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
-    *) say FATAL "unknown command: $1" >&2; exit 78 ;;
+    *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

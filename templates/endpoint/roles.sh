@@ -1,7 +1,7 @@
 # --- A session on each node, which writes the node's role to a file for follow.lua.
 
 # Reports ten times a second, and each change at once. A standby that has lost its primary may be promoted at any moment, so
-# it is looked at more often for a while. Each COMMIT lets vacuum go on.
+# it is polled more often for a while. Each COMMIT releases the snapshot, which would block vacuum.
 watch="DO \$\$DECLARE is_now text; was text; beat int := 0; changed timestamptz; reported timestamptz; BEGIN LOOP
 is_now := CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0'
 WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8)
@@ -12,15 +12,15 @@ RAISE INFO 'role: % % % %', is_now, host(inet_server_addr()), inet_server_port()
 PERFORM pg_sleep(CASE WHEN is_now LIKE 'primary%' THEN 0.1 WHEN is_now LIKE 'alone%' AND now() - changed < '10 s' THEN 0.003 ELSE 0.025 END);
 COMMIT; END LOOP; END\$\$"
 
-ask() {  # host, port, statement
+query() {  # host, port, statement
     PGPASSWORD=$(cat "$HAOP_SECRETS/password") "${bin}psql" -XAtqw -v VERBOSITY=terse -c "$3" \
         -d "host=$1 port=$2 user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
-        keepalives_idle=2 keepalives_interval=1 keepalives_count=3$(verified)"
+        keepalives_idle=2 keepalives_interval=1 keepalives_count=3$(auth_options)"
 }
 
-record() {  # the file of a node, its name; the input is what psql prints. Prints the error that ended it
+record_role() {  # the file of a node, its name; reads psql's output. Prints the error that ended the session
     role='' error=''
-    while read -r line && is_running; do
+    while read -r line && script_is_running; do
         case $line in
             *' role: '*) role=${line#* role: } error='' report=$role ;;
             *) error=${error:-$line} report=gone ;;  # a warning, as of a changed collation, is followed by the next report
@@ -32,14 +32,14 @@ record() {  # the file of a node, its name; the input is what psql prints. Print
     printf '%s' "$error"
 }
 
-follow() {  # the file of a node, its name
+watch_node() {  # the file of a node, its name
     failures=0 problem=
-    while is_running; do
+    while script_is_running; do
         place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
         if [ "$place" ]; then
             begun=$(date +%s)
-            why=$(ask "${place% *}" "${place#* }" "$watch" 2>&1 | record "$@") || true
-            if [ "$why" != "$problem" ]; then say LOG "no session on $2: $why"; fi
+            why=$(query "${place% *}" "${place#* }" "$watch" 2>&1 | record_role "$@") || true
+            if [ "$why" != "$problem" ]; then log_line LOG "no session on $2: $why"; fi
             if [ "$(($(date +%s) - begun))" -gt 3 ]; then failures=0 problem=; else failures=$((failures + 1)) problem=$why; fi
         fi
         # Each attempt takes processor time from a promotion.
@@ -47,14 +47,14 @@ follow() {  # the file of a node, its name
     done
 }
 
-follow_all() {  # also the nodes that `haop up` adds: a restart would end the sessions of all clients
+watch_nodes() {  # also the nodes that `haop up` adds: a restart would disconnect all clients
     known=' ' count=0
-    while is_running; do
+    while script_is_running; do
         while read -r name _; do
             case $known in *" $name "*) continue ;; esac
             known="$known$name " count=$((count + 1))
             echo "$name gone" >"$HAOP_STATE/$count"
-            follow "$HAOP_STATE/$count" "$name" </dev/null &
+            watch_node "$HAOP_STATE/$count" "$name" </dev/null &
         done <"$HAOP_SECRETS/nodes"
         sleep 1
     done

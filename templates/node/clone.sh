@@ -2,13 +2,13 @@
 
 base_backup() {  # sets result to the program's output
     rm -rf "$side"
-    captured "${bin}pg_basebackup" -D "$side" -S "$slot" -X stream -c fast -w --no-sync \
+    run_captured "${bin}pg_basebackup" -D "$side" -S "$slot" -X stream -c fast -w --no-sync \
         -d "$(conninfo "$primary_host" "$primary_port" "$HAOP_REPLICATION_USER")"
 }
 
-# haop has made the copy from a backup, so that the primary is spared: it lacks only the last seconds.
-take_copy() {
-    decide clone "from $(cat "$PGDATA.restored/restored"); $primary is primary on timeline $primary_timeline"
+# Uses a copy that haop has restored from a backup, which spares the primary. The copy lacks only the last seconds.
+clone_from_restored() {
+    log_decision clone "from $(cat "$PGDATA.restored/restored"); $primary is primary on timeline $primary_timeline"
     mv "$PGDATA.restored" "$side"
     rm "$side/restored"
     ensure_slot renew
@@ -17,9 +17,9 @@ take_copy() {
 }
 
 make_clone() {
-    refuse_outside_of_primary
-    if [ -f "$PGDATA.restored/standby.signal" ]; then take_copy; return; fi
-    decide clone "$primary is primary on timeline $primary_timeline"
+    check_tablespaces_of_primary
+    if [ -f "$PGDATA.restored/standby.signal" ]; then clone_from_restored; return; fi
+    log_decision clone "$primary is primary on timeline $primary_timeline"
     ensure_slot renew
     # A clone that was killed just before may take the slot after it was found inactive, until the primary notices.
     if ! base_backup && ! { [ "${result#*START_REPLICATION}" != "$result" ] && ensure_slot renew && base_backup; }; then
@@ -29,21 +29,21 @@ make_clone() {
         refuse "the base backup from $primary failed (${why:-$result}); the incomplete copy was deleted"
     fi
     follow "$side"
-    if ! settle; then
+    if ! recover_to_consistency; then
         rm -rf "$side"
         refuse "the base backup from $primary cannot be recovered (${result##*FATAL:  }); the copy was deleted"
     fi
     flush "$side"
 }
 
-# A standby records how far its files may have replayed: beyond the point where a new primary has left its timeline, it
-# cannot follow. A server that begins with a base backup may never do that. Its checkpointer may look for the record
-# before recovery has made one, and does not look again (PostgreSQL 15 to 18: UpdateMinRecoveryPoint). So the copy is
-# recovered until it is consistent, by a server that nobody can reach.
-settle() {
+# A standby records its minimum recovery point: if that is beyond the fork of a new primary, the standby cannot follow.
+# A server that starts from a base backup may never update that point. Its checkpointer may read the point before
+# recovery has set it, and does not read it again (PostgreSQL 15 to 18: UpdateMinRecoveryPoint). So a server that
+# accepts no connections recovers the copy until it is consistent.
+recover_to_consistency() {
     sockets=$(mktemp -d)
     status=0
-    captured "${bin}postgres" -D "$side" -c "config_file=$(config_of "$side")" \
+    run_captured "${bin}postgres" -D "$side" -c "config_file=$(config_of "$side")" \
         -c "hba_file=$HAOP_STACK/pg_hba.conf" -c listen_addresses= -c "unix_socket_directories=$sockets" \
         -c hot_standby=off -c primary_conninfo= -c primary_slot_name= -c recovery_target=immediate \
         -c recovery_target_action=shutdown -c logging_collector=off -c archive_mode=off || status=$?
@@ -56,13 +56,13 @@ clone() {
     mv "$side" "$PGDATA"
     rm -f "$fence"
     raise_settings "$PGDATA"
-    if [ "$raised" ]; then decide follow "$primary on timeline $primary_timeline$raised_note"; fi
+    if [ "$raised" ]; then log_decision follow "$primary on timeline $primary_timeline$raised_note"; fi
 }
 
 # The old data stay in place until the clone is complete. Then two renames replace them; the next start completes the
 # renames if they are interrupted.
 rebuild() {
-    system=$(control "$PGDATA" 'Database system identifier')
+    system=$(control_value "$PGDATA" 'Database system identifier')
     if [ -n "$system" ] && [ -f "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
         refuse "$PGDATA belongs to another cluster (system identifier $system)"
     fi
@@ -75,9 +75,9 @@ rebuild() {
     if [ "$before" = rewinding ] || [ "$before" = stranded ]; then
         : # its WAL is already kept
     elif [ -f "$PGDATA/standby.signal" ]; then
-        keep_wal "$(replayed_timeline)"
+        save_diverged_wal "$(replayed_timeline)"
     else
-        keep_wal "$(own_timeline)"
+        save_diverged_wal "$(own_timeline)"
     fi
     trap - EXIT
     untouched=
@@ -87,13 +87,13 @@ rebuild() {
     rm -f "$fence"
     rm -rf "$replaced"
     raise_settings "$PGDATA"
-    decide rebuild "the clone has replaced the old data and follows $primary on timeline $primary_timeline$raised_note"
+    log_decision rebuild "the clone has replaced the old data and follows $primary on timeline $primary_timeline$raised_note"
 }
 
 restore_marker() {
     if [ "$child" ]; then wait "$child" || true; fi
     rm -rf "$side"
-    if [ "$before" ]; then mark "$before"; else rm -f "$fence"; flush "$PGDATA"; fi
+    if [ "$before" ]; then write_marker "$before"; else rm -f "$fence"; flush "$PGDATA"; fi
 }
 
 complete_renames() {
@@ -111,7 +111,7 @@ complete_renames() {
     fi
 }
 
-take_restored() {
+activate_restored() {
     if [ -d "$PGDATA.restored" ]; then
         if [ -e "$PGDATA" ]; then mv "$PGDATA" "$PGDATA.before-$(date -u +%Y%m%dT%H%M%SZ)"; fi
         mv "$PGDATA.restored" "$PGDATA"
@@ -119,9 +119,9 @@ take_restored() {
     fi
     if [ -e "$PGDATA/restored" ]; then
         before=$(find "${PGDATA%/*}" -maxdepth 1 -name "${PGDATA##*/}.before-*" | sort | tail -n 1)
-        decide restore "start as the primary, with the data of $(cat "$PGDATA/restored")${before:+; those of before are in $before}"
+        log_decision restore "start as the primary, with the data of $(cat "$PGDATA/restored")${before:+; those of before are in $before}"
     else
-        say WARNING 'the restored data are not there: start with the old ones'
+        log_line WARNING 'the restored data are not there: start with the old ones'
     fi
     rm -f "$fence" "$PGDATA/restored"
     marker=''

@@ -1,10 +1,10 @@
 # --- Saving WAL in $PGDATA.discarded before it is removed from pg_wal.
 
-keep() {  # timeline, from, to, suffix: gives the segments in $discarded/.making their final folder name, set in kept
+name_saved_wal() {  # timeline, from, to, suffix: gives the segments in $discarded/.making their final folder name, set in kept
     kept=$discarded/$1-$(printf '%s-%s' "$2" "$3" | tr / _)-$(date -u +%Y%m%dT%H%M%SZ)${4:-}
     rm -rf "$kept"
     mv "$discarded/.making" "$kept"
-    say LOG "WAL that only $HAOP_NODE has, from $2 to $3 of timeline $1, is kept in $kept"
+    log_line LOG "WAL that only $HAOP_NODE has, from $2 to $3 of timeline $1, is kept in $kept"
 }
 
 copy_segments() {
@@ -18,10 +18,10 @@ copy_segments() {
 }
 
 # Copies the WAL that only this node has, before it is discarded. Sets kept, its folder, and damaged, as find_end.
-keep_wal() {  # this node's timeline
+save_diverged_wal() {  # this node's timeline
     kept='' damaged=''
-    if [ -z "$(control "$PGDATA" 'Bytes per WAL segment')" ]; then
-        say WARNING "the control file is unreadable: WAL that only $HAOP_NODE has cannot be saved"
+    if [ -z "$(control_value "$PGDATA" 'Bytes per WAL segment')" ]; then
+        log_line WARNING "the control file is unreadable: WAL that only $HAOP_NODE has cannot be saved"
         return
     fi
     read_history
@@ -30,14 +30,14 @@ keep_wal() {  # this node's timeline
     find_end
     if [ "$(position "$to")" -le "$(position "$fork")" ]; then return; fi
     copy_segments
-    keep "$1" "$fork" "$to"
+    name_saved_wal "$1" "$fork" "$to"
 }
 
 # Recovery replays a segment of an older timeline to its end, even after the point where the primary left that timeline,
 # and then streams without an error. So the segment is truncated at that point; the rest is kept beside the data
 # directory.
-cut_at_forks() {
-    size=$(control "$PGDATA" 'Bytes per WAL segment')
+truncate_at_forks() {
+    size=$(control_value "$PGDATA" 'Bytes per WAL segment')
     printf '%s\n' "$history" | while read -r timeline lsn _; do
         case $timeline in '' | *[!0-9]*) continue ;; esac
         at=$(position "$lsn")
@@ -48,12 +48,12 @@ cut_at_forks() {
         mkdir -p "$discarded/.making"
         cp "$PGDATA/pg_wal/$file" "$discarded/.making/$file"
         segment_end=$(lsn_of "$(((at / size + 1) * size))")
-        keep "$timeline" "$lsn" "$(end_of_wal "$timeline" "$lsn" "$segment_end")"
-        cut_segment "$PGDATA/pg_wal/$file" "$offset"
+        name_saved_wal "$timeline" "$lsn" "$(end_of_wal "$timeline" "$lsn" "$segment_end")"
+        truncate_segment "$PGDATA/pg_wal/$file" "$offset"
     done
 }
 
-cut_segment() {  # file, bytes to keep: replaces the file atomically
+truncate_segment() {  # file, bytes to keep: replaces the file atomically
     head -c "$2" "$1" >"$PGDATA.cut"
     dd if=/dev/zero of="$PGDATA.cut" bs=1 seek="$((size - 1))" count=1 conv=notrunc 2>/dev/null
     flush "$PGDATA.cut"
@@ -62,9 +62,9 @@ cut_segment() {  # file, bytes to keep: replaces the file atomically
 
 # PostgreSQL recovers up to damaged WAL and continues without an error, as if its WAL had ended there. The rest is saved
 # before, and deleted afterwards, because the next crash recovery would find it again.
-keep_damaged_wal() {
-    if has_ended_cleanly; then return; fi
-    own=" $mine " fork=$(control "$PGDATA" "Latest checkpoint's REDO location")
+save_damaged_wal() {
+    if was_shut_down_cleanly; then return; fi
+    own=" $mine " fork=$(control_value "$PGDATA" "Latest checkpoint's REDO location")
     if ! list_segments; then return; fi
     find_end
     if [ -z "$damaged" ]; then return; fi
@@ -73,9 +73,9 @@ keep_damaged_wal() {
         fork=$damaged
         list_segments
         copy_segments
-        keep "$mine" "$damaged" "$to" -lost
+        name_saved_wal "$mine" "$damaged" "$to" -lost
     fi
-    say WARNING "WAL, $damaged to $to, is missing: it is damaged, and its transactions are lost"
+    log_line WARNING "WAL, $damaged to $to, is missing: it is damaged, and its transactions are lost"
     unseal
     if run_crash_recovery; then delete_after_end; else printf '%s\n' "$result"; fi
 }
@@ -100,7 +100,7 @@ NODES
 }
 
 delete_after_end() {  # deletes WAL after the last record, which is a checkpoint after a clean shutdown
-    last=$(control "$PGDATA" 'Latest checkpoint location')
+    last=$(control_value "$PGDATA" 'Latest checkpoint location')
     at=$(($(position "$last") / size * size))
     end=$(position "$(end_of_wal "$mine" "$last" "$(lsn_of "$((at + 2 * size))")")")
     if [ "$end" -lt "$(position "$last")" ]; then return; fi  # the end is unknown
@@ -108,7 +108,7 @@ delete_after_end() {  # deletes WAL after the last record, which is a checkpoint
         if [ "$at" -ge "$end" ]; then
             rm "$file"
         elif [ "$((end - at))" -lt "$size" ]; then
-            cut_segment "$file" "$(((end - at + 8191) / 8192 * 8192))"
+            truncate_segment "$file" "$(((end - at + 8191) / 8192 * 8192))"
         fi
         at=$((at + size))
     done

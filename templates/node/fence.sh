@@ -1,6 +1,6 @@
 # --- The fence marker and the seal of fenced data.
 
-mark() {  # text: replaces the fence marker atomically
+write_marker() {  # text: replaces the fence marker atomically
     printf '%s\n' "$1" >"$fence.new"
     mv "$fence.new" "$fence"
     flush "$fence"
@@ -16,18 +16,18 @@ unseal() {
     rm -f "$PGDATA/$sealed"
 }
 
-seal_again() {
+reseal() {
     if [ "$seal" ] && ! grep -q "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf"; then
         printf '%s\n' "$seal" >>"$PGDATA/postgresql.auto.conf"
         echo "haop rebuild $HAOP_NODE" >"$PGDATA/$sealed"
     fi
 }
 
-strand() {  # reason: marks the node, so that only a rebuild can make it a standby
+mark_stranded() {  # reason: marks the node, so that only a rebuild can make it a standby
     why="cannot follow $primary on timeline $primary_timeline: $1; a fresh clone is needed: haop rebuild $HAOP_NODE"
-    mark stranded
+    write_marker stranded
     printf '%s\n' "$why" >"$fence.why" || true  # Docker may restart this script again and again
-    seal_again
+    reseal
     refuse "$why"
 }
 

@@ -4,7 +4,7 @@ initialise() {
     case " $adopted " in
         *" $HAOP_NODE "*) refuse "no data directory at $PGDATA; haop does not create one in an adopted volume: run haop adopt again" ;;
     esac
-    decide initialise "first node, empty directory, no primary answers"
+    log_decision initialise "first node, empty directory, no primary answers"
     # shellcheck disable=SC2086 # several arguments each; POSTGRES_INITDB_ARGS as documented for the image
     "${bin}initdb" -D "$side" -U postgres --pwfile="$HAOP_SECRETS/superuser_password" --auth=scram-sha-256 \
         --data-checksums -E UTF8 $locale_options --no-sync ${in_container:+${POSTGRES_INITDB_ARGS:-}} >/dev/null
@@ -15,7 +15,7 @@ initialise() {
         child=
     fi
     flush "$side"
-    control "$side" 'Database system identifier' >"$identity.new"
+    control_value "$side" 'Database system identifier' >"$identity.new"
     mv "$identity.new" "$identity"
     mv "$side" "$PGDATA"
 }

@@ -3,7 +3,7 @@
 bin=${HAOP_BINDIR:+$HAOP_BINDIR/}
 fence=$PGDATA.fence     # beside the data directory, so that base backups and rewinds do not copy it
 side=$PGDATA.clone      # an incomplete clone or new cluster; renamed to the data directory when complete.
-                        # During a rewind: see hold_common_wal
+                        # During a rewind: see save_common_wal
 replaced=$PGDATA.replaced  # the old data of a rebuild, until they are deleted
 discarded=$PGDATA.discarded
 lent=$PGDATA.lent       # WAL of another node, during a promotion
@@ -16,10 +16,10 @@ untouched=  # a text that refuse appends
 seal=  # the seal line, while it is removed for a rewind
 lost_after=  # the end of the primary's WAL, if the primary has lost WAL that this standby has
 
-decide() { say LOG "$1: $2"; }
+log_decision() { log_line LOG "$1: $2"; }
 
 refuse() {
-    say FATAL "refuse: $1$untouched"
+    log_line FATAL "refuse: $1$untouched"
     exit 78
 }
 
@@ -28,14 +28,14 @@ refuse() {
 conninfo() {  # host, port, user
     printf 'host=%s port=%s user=%s passfile=%s connect_timeout=2 tcp_user_timeout=5000 application_name=%s' \
         "$1" "$2" "$3" "$(quoted "$HAOP_SECRETS/passfile")" "$HAOP_NODE"
-    verified
+    auth_options
 }
 
 sql() {  # host, port, user, statement
     "${bin}psql" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4"
 }
 
-control() {  # data directory, label of pg_controldata
+control_value() {  # data directory, label of pg_controldata
     "${bin}pg_controldata" -D "$1" | sed -n "s/^$2: *//p"
 }
 
@@ -45,7 +45,7 @@ config_of() {  # data directory: the file that its server is started with
     printf '%s' "$HAOP_STACK/postgresql.conf"
 }
 
-captured() {  # program and arguments: runs it, sets result to its output, and returns its exit code
+run_captured() {  # program and arguments: runs it, sets result to its output, and returns its exit code
     if [ -z "$in_container" ]; then result=$("$@" 2>&1); return; fi
     # In the background, because a signal interrupts `wait`, but not a program in the foreground. The output goes to a
     # file in memory, because the disk may be full.

@@ -7,7 +7,7 @@ if [ "$in_container" ]; then
 fi
 complete_renames
 if [ "$marker" = restored ]; then
-    take_restored
+    activate_restored
 elif [ -d "$PGDATA.restored" ] && [ "${marker%% *}" != rebuild ] && type flock >/dev/null 2>&1; then
     flock -n "${PGDATA%/*}/restore.lock" rm -rf "$PGDATA.restored" || true  # of a restore that was not completed
 fi

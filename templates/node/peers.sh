@@ -34,7 +34,7 @@ ANSWER
         if [ "$timeline" -gt "$highest" ]; then highest=$timeline; fi
         if [ "$role" != primary ]; then continue; fi
         if is_fenced "$host" "$port"; then
-            say WARNING "ignore $name: it is fenced, but runs as primary"
+            log_line WARNING "ignore $name: it is fenced, but runs as primary"
             continue
         fi
         if [ -n "$primary" ] && [ "$timeline" -eq "$primary_timeline" ]; then
@@ -58,7 +58,7 @@ await_primary() {  # seconds
 }
 
 # Repeats a query: a busy primary may not answer a new connection within two seconds.
-ask_primary() {  # user, statement
+query_primary() {  # user, statement
     asked=0
     until sql "$primary_host" "$primary_port" "$1" "$2"; do
         asked=$((asked + 1))
@@ -68,7 +68,7 @@ ask_primary() {  # user, statement
 }
 
 slot_state() {  # wal_status of this node's slot, and whether it is active; nothing if there is no slot
-    ask_primary "$HAOP_MONITOR_USER" \
+    query_primary "$HAOP_MONITOR_USER" \
         "SELECT coalesce(wal_status, 'unreserved'), active FROM pg_replication_slots WHERE slot_name = '$slot'"
 }
 

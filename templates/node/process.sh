@@ -16,7 +16,7 @@ rotate_log() {  # succeeds if the log was too large and was rotated; $log.1 is t
     mv "$log" "$log.1"
 }
 
-keep_log() {
+rotate_log_forever() {
     pause=5
     while sleep "$pause"; do
         if rotate_log; then pause=1; else pause=5; fi
@@ -34,7 +34,7 @@ if mkfifo "$log.alive"; then
         set +e  # the log may not exist yet
         cd /    # do not prevent an unmount of the disk
         (
-            keep_log 7<&- &
+            rotate_log_forever 7<&- &
             read -r _ <&7
             kill "$!"
         ) &

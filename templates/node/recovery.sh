@@ -4,42 +4,42 @@
 # recovery position, or, until the first checkpoint after its promotion, one on a newer timeline. A standby that was
 # stopped in the middle of a promotion may have the latter, too; it has begun a segment of a still newer timeline.
 is_half_recovered() {
-    if [ -f "$PGDATA/standby.signal" ] || [ "$(control "$PGDATA" 'Database cluster state')" != 'shut down in recovery' ]; then
+    if [ -f "$PGDATA/standby.signal" ] || [ "$(control_value "$PGDATA" 'Database cluster state')" != 'shut down in recovery' ]; then
         return 1
     fi
-    reached=$(control "$PGDATA" "Min recovery ending loc's timeline")
+    reached=$(control_value "$PGDATA" "Min recovery ending loc's timeline")
     if [ "$reached" -eq 0 ]; then return; fi
     begun=$(find "$PGDATA/pg_wal/" -maxdepth 1 | sed -n 's|.*/\([0-9A-F]\{8\}\)[0-9A-F]\{16\}$|\1|p' | sort | tail -n 1)
-    [ "$reached" -gt "$(control "$PGDATA" "Latest checkpoint's TimeLineID")" ] && [ "$((0x${begun:-0}))" -le "$reached" ]
+    [ "$reached" -gt "$(control_value "$PGDATA" "Latest checkpoint's TimeLineID")" ] && [ "$((0x${begun:-0}))" -le "$reached" ]
 }
 
-has_ended_cleanly() {
+was_shut_down_cleanly() {
     if is_half_recovered; then return 1; fi
-    case $(control "$PGDATA" 'Database cluster state') in 'shut down' | 'shut down in recovery') ;; *) false ;; esac
+    case $(control_value "$PGDATA" 'Database cluster state') in 'shut down' | 'shut down in recovery') ;; *) false ;; esac
 }
 
 run_crash_recovery() {  # options: starts a single-user server, which recovers and exits
-    captured "${bin}postgres" --single -D "$PGDATA" -c "config_file=$(config_of "$PGDATA")" "$@" template1 </dev/null
+    run_captured "${bin}postgres" --single -D "$PGDATA" -c "config_file=$(config_of "$PGDATA")" "$@" template1 </dev/null
 }
 
 # pg_rewind needs a server that was shut down cleanly, and its WAL since the last checkpoint before the fork. The
 # checkpoints of crash recovery would remove that WAL. It is on the disk already, so keeping it takes no more space.
 recover() {
-    if has_ended_cleanly; then return; fi
+    if was_shut_down_cleanly; then return; fi
     rm -f "$PGDATA/standby.signal"  # a single-user server refuses to be a standby
     if run_crash_recovery -c wal_keep_size=1TB; then return; fi
     printf '%s\n' "$result"
     case $result in *'No space left'*) refuse "crash recovery failed: No space left on device" ;; esac
-    strand "crash recovery failed (${result##*FATAL:  })"
+    mark_stranded "crash recovery failed (${result##*FATAL:  })"
 }
 
 # During a promotion, PostgreSQL deletes standby.signal before it starts the new timeline. If it is killed in between,
 # it would start as the primary of the old timeline. It has accepted no writes yet, so it becomes a standby again.
 undo_interrupted_promotion() {
     if [ -f "$PGDATA/standby.signal" ] || [ -f "$PGDATA/recovery.signal" ] || [ -f "$PGDATA/backup_label" ]; then return; fi
-    case $(control "$PGDATA" 'Database cluster state') in 'in archive recovery' | 'shut down in recovery') ;; *) return ;; esac
+    case $(control_value "$PGDATA" 'Database cluster state') in 'in archive recovery' | 'shut down in recovery') ;; *) return ;; esac
     if is_half_recovered; then return; fi
     : >"$PGDATA/standby.signal"
     flush "$PGDATA"
-    say LOG 'the promotion was interrupted: this node is still a standby'
+    log_line LOG 'the promotion was interrupted: this node is still a standby'
 }

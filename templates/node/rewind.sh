@@ -9,11 +9,11 @@ rewind() {  # an additional option of pg_rewind; the marker stays until its file
 # answers and pg_rewind still fails, only a clone helps.
 try_rewind() {
     tries=0
-    until captured rewind --dry-run; do
+    until run_captured rewind --dry-run; do
         explain_failure pg_rewind
         tries=$((tries + 1))
-        ask_primary "$HAOP_REWIND_USER" 'SELECT' || refuse "$primary stopped answering: $why"
-        if [ "$tries" -ge 3 ]; then strand "$why"; fi
+        query_primary "$HAOP_REWIND_USER" 'SELECT' || refuse "$primary stopped answering: $why"
+        if [ "$tries" -ge 3 ]; then mark_stranded "$why"; fi
         sleep 1
     done
 }
@@ -21,14 +21,14 @@ try_rewind() {
 # Whether the primary's timeline begins exactly where this node has shut down, as after a switchover. pg_rewind would
 # find the same and change nothing, but only after a checkpoint of the primary, which may take minutes. After a crash
 # equal WAL is not enough: a new file may have been written before its WAL, and its name is then given to another table.
-has_handed_over() {
-    if [ "$mine" -ge "$primary_timeline" ] || [ "$(control "$PGDATA" 'Database cluster state')" != 'shut down' ]; then return 1; fi
+shut_down_at_fork() {
+    if [ "$mine" -ge "$primary_timeline" ] || [ "$(control_value "$PGDATA" 'Database cluster state')" != 'shut down' ]; then return 1; fi
     read_history
     fork=$(fork_of "$mine")
-    if [ -z "$fork" ] || ! is_shared "$mine" "$mine"; then return 1; fi
-    last=$(control "$PGDATA" 'Latest checkpoint location')
+    if [ -z "$fork" ] || ! has_same_history "$mine" "$mine"; then return 1; fi
+    last=$(control_value "$PGDATA" 'Latest checkpoint location')
     if [ "$(position "$last")" -ge "$(position "$fork")" ]; then return 1; fi
-    size=$(control "$PGDATA" 'Bytes per WAL segment')
+    size=$(control_value "$PGDATA" 'Bytes per WAL segment')
     beyond=$(lsn_of "$(($(position "$fork") + 8))")  # the answer if the end is later, or unknown
     [ "$(position "$(end_of_wal "$mine" "$last" "$beyond")")" -eq "$(position "$fork")" ]
 }
@@ -37,19 +37,19 @@ has_handed_over() {
 # version 15 reads its control file.
 prepare_rewind() {
     ensure_slot keep  # before the checkpoint, which removes WAL that no slot retains
-    ask_primary "$HAOP_REWIND_USER" CHECKPOINT || refuse "$primary stopped answering"
-    keep_wal "$mine"
+    query_primary "$HAOP_REWIND_USER" CHECKPOINT || refuse "$primary stopped answering"
+    save_diverged_wal "$mine"
     if [ "$damaged" ]; then
-        strand "its WAL is damaged at $damaged, so pg_rewind cannot find all changed blocks"
+        mark_stranded "its WAL is damaged at $damaged, so pg_rewind cannot find all changed blocks"
     fi
-    if [ "$mine" -eq "$primary_timeline" ] && ! is_shared "$mine" "$mine"; then  # pg_rewind compares only the numbers
-        strand "its timeline $mine has another history"
+    if [ "$mine" -eq "$primary_timeline" ] && ! has_same_history "$mine" "$mine"; then  # pg_rewind compares only the numbers
+        mark_stranded "its timeline $mine has another history"
     fi
-    mark rejoin
+    write_marker rejoin
     seal=$(grep "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf" 2>/dev/null || true)
     unseal  # crash recovery starts a server
     recover
-    seal_again  # the rewind then copies the primary's settings
+    reseal  # the rewind then copies the primary's settings
     try_rewind
     case $result in
         *'no rewind required'*) if [ "$kept" ]; then rm -rf "$kept"; fi ;;
@@ -58,13 +58,13 @@ prepare_rewind() {
 }
 
 # A rewound node replays from the redo position of the last checkpoint before the fork. A busy primary has removed that
-# WAL long ago, and pg_rewind deletes what the primary lacks. So the segments get a second name for the time of the
+# WAL long ago, and pg_rewind deletes what the primary lacks. So the segments get a hard link for the time of the
 # rewind. Those that the primary still has are copied: pg_rewind truncates them in place, and the primary may remove one
 # before it is fetched.
-hold_common_wal() {
-    on_primary=$(ask_primary "$HAOP_REWIND_USER" "SELECT pg_catalog.pg_ls_dir('pg_wal', true, false)") ||
+save_common_wal() {
+    on_primary=$(query_primary "$HAOP_REWIND_USER" "SELECT pg_catalog.pg_ls_dir('pg_wal', true, false)") ||
         refuse "$primary stopped answering"
-    size=$(control "$PGDATA" 'Bytes per WAL segment')
+    size=$(control_value "$PGDATA" 'Bytes per WAL segment')
     mkdir -p "$side" || refuse "cannot create $side; nothing was changed"
     for name in $(segments_between "$PGDATA/pg_wal" 0/0 "${diverged##* }"); do
         case $on_primary in *"$name"*) ;; *) if ln "$PGDATA/pg_wal/$name" "$side/" 2>/dev/null; then continue; fi ;; esac
@@ -84,15 +84,15 @@ restore_common_wal() {
 }
 
 do_rewind() {
-    hold_common_wal
-    mark rewinding
+    save_common_wal
+    write_marker rewinding
     if result=$(rewind --progress 2>&1); then restore_common_wal; return; fi
     rm -rf "$side"
     explain_failure pg_rewind
     case $result in
         *'need to copy'*) refuse "$why and left $PGDATA unusable; a fresh clone is needed: haop rebuild $HAOP_NODE" ;;
     esac
-    mark rejoin
+    write_marker rejoin
     refuse "cannot follow $primary on timeline $primary_timeline: $why; nothing was changed; try again: haop rejoin $HAOP_NODE"
 }
 
@@ -106,10 +106,10 @@ flush_rewound() {
 # Makes this node a standby with pg_rewind, which changes files in place: an interrupted rewind leaves unusable data,
 # and the marker "rewinding" says so. All steps before can be repeated.
 become_standby() {
-    refuse_outside_of_primary
-    if [ -z "$in_container" ]; then refuse_outside "$HAOP_NODE" "$spaces_here"; fi
+    check_tablespaces_of_primary
+    if [ -z "$in_container" ]; then refuse_external_tablespaces "$HAOP_NODE" "$spaces_here"; fi
     diverged=
-    if has_handed_over; then ensure_slot keep; else prepare_rewind; fi
+    if shut_down_at_fork; then ensure_slot keep; else prepare_rewind; fi
     pending=
     if [ "$in_container" ]; then trap 'pending=yes' INT TERM; fi  # a stop during the rewind would leave unusable data
     if [ "$diverged" ]; then do_rewind; fi
@@ -120,8 +120,8 @@ become_standby() {
     if [ "$pending" ]; then exit 143; fi
     raise_settings "$PGDATA"
     if [ "$diverged" ]; then
-        decide rewind "$diverged; follows $primary on timeline $primary_timeline$raised_note"
+        log_decision rewind "$diverged; follows $primary on timeline $primary_timeline$raised_note"
     else
-        decide follow "$primary on timeline $primary_timeline; nothing to rewind$raised_note"
+        log_decision follow "$primary on timeline $primary_timeline; nothing to rewind$raised_note"
     fi
 }

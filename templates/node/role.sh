@@ -4,7 +4,7 @@ check_identity() {
     if [ "$(cat "$PGDATA/PG_VERSION")" != "$major" ]; then
         refuse "$PGDATA has data of PostgreSQL $(cat "$PGDATA/PG_VERSION"); haop.toml says $major"
     fi
-    system=$(control "$PGDATA" 'Database system identifier')
+    system=$(control_value "$PGDATA" 'Database system identifier')
     if [ -z "$system" ]; then
         refuse "$PGDATA/global/pg_control is missing or unreadable; if another node is primary: haop rebuild $HAOP_NODE"
     elif [ ! -f "$identity" ]; then
@@ -31,16 +31,16 @@ prepare_empty() {
 
 # Whether this standby has newer WAL than the primary on the same timeline. Sets lost_after, the primary's end.
 is_ahead() {
-    lost_after=$(ask_primary "$HAOP_MONITOR_USER" 'SELECT pg_current_wal_insert_lsn()') || refuse "$primary stopped answering"
-    [ "$(position "$(control "$PGDATA" 'Minimum recovery ending location')")" -gt "$(position "$lost_after")" ]
+    lost_after=$(query_primary "$HAOP_MONITOR_USER" 'SELECT pg_current_wal_insert_lsn()') || refuse "$primary stopped answering"
+    [ "$(position "$(control_value "$PGDATA" 'Minimum recovery ending location')")" -gt "$(position "$lost_after")" ]
 }
 
 prepare_standby() {
-    if [ -z "$in_container" ]; then refuse_outside "$HAOP_NODE" "$spaces_here"; fi
+    if [ -z "$in_container" ]; then refuse_external_tablespaces "$HAOP_NODE" "$spaces_here"; fi
     mine=$(replayed_timeline)
     if [ -z "$primary" ]; then
         raise_settings "$PGDATA"
-        decide follow "the last known primary; no primary answers$raised_note"
+        log_decision follow "the last known primary; no primary answers$raised_note"
         return
     fi
     if [ "$primary_timeline" -lt "$mine" ]; then
@@ -49,24 +49,24 @@ prepare_standby() {
     fi
     read_history
     fork=$(fork_of "$mine")
-    if ! is_shared "$mine" "$mine"; then fork=; fi
-    if [ "$primary_timeline" -gt "$mine" ] || ! is_shared "$mine" "$mine"; then
-        needed=$(control "$PGDATA" 'Minimum recovery ending location')
+    if ! has_same_history "$mine" "$mine"; then fork=; fi
+    if [ "$primary_timeline" -gt "$mine" ] || ! has_same_history "$mine" "$mine"; then
+        needed=$(control_value "$PGDATA" 'Minimum recovery ending location')
         if [ -z "$fork" ] || [ "$(position "$needed")" -gt "$(position "$fork")" ]; then
             if [ "$marker" = rejoin ]; then become_standby; return; fi
             refuse "$primary left timeline $mine at ${fork:-an unknown point}, but this standby is at $needed: haop rejoin $HAOP_NODE"
         fi
-        cut_at_forks
+        truncate_at_forks
     elif is_ahead; then
         if [ "$marker" != rejoin ]; then refuse "$primary has lost WAL after $lost_after that this standby has: haop rejoin $HAOP_NODE"; fi
-        keep_wal "$mine"
-        strand "$primary has lost WAL after $lost_after that this standby has"
+        save_diverged_wal "$mine"
+        mark_stranded "$primary has lost WAL after $lost_after that this standby has"
     fi
     ensure_slot keep
     follow "$PGDATA"
     rm -f "$fence"
     raise_settings "$PGDATA"
-    decide follow "$primary on timeline $primary_timeline$raised_note"
+    log_decision follow "$primary on timeline $primary_timeline$raised_note"
 }
 
 prepare_former_primary() {
@@ -82,8 +82,8 @@ prepare_former_primary() {
     else
         fill_histories
         rm -f "$fence"
-        keep_damaged_wal
-        decide primary "timeline $mine, no other primary answers"
+        save_damaged_wal
+        log_decision primary "timeline $mine, no other primary answers"
     fi
 }
 
@@ -92,7 +92,7 @@ prepare_existing() {
     rm -rf "$side"
     undo_interrupted_promotion
     restore_settings "$PGDATA"
-    spaces_here=$(own_spaces) || { printf '%s\n' "$spaces_here"; exit 78; }
+    spaces_here=$(own_tablespaces) || { printf '%s\n' "$spaces_here"; exit 78; }
     if [ "$marker" = rejoin ]; then
         await_primary 15
     else

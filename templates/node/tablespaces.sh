@@ -2,7 +2,7 @@
 
 # Refuses tablespaces outside the node's own folder: nodes on one machine would write to the same files there, and a
 # recreated container would lose them.
-refuse_outside() {  # node, tablespaces: one line each with name and path
+refuse_external_tablespaces() {  # node, tablespaces: one line each with name and path
     while read -r space path; do
         case $path in
             '' | "$place"/*) ;;
@@ -13,13 +13,13 @@ $2
 SPACES
 }
 
-refuse_outside_of_primary() {
-    spaces=$(ask_primary "$HAOP_MONITOR_USER" "SELECT spcname, pg_tablespace_location(oid) FROM pg_tablespace
+check_tablespaces_of_primary() {
+    spaces=$(query_primary "$HAOP_MONITOR_USER" "SELECT spcname, pg_tablespace_location(oid) FROM pg_tablespace
         WHERE pg_tablespace_location(oid) LIKE '/%'") || refuse "$primary stopped answering"
-    refuse_outside "$primary" "$spaces"
+    refuse_external_tablespaces "$primary" "$spaces"
 }
 
-own_spaces() {  # prints the OID and path of each tablespace of this node
+own_tablespaces() {  # prints the OID and path of each tablespace of this node
     for link in "$PGDATA"/pg_tblspc/*; do
         if [ ! -L "$link" ]; then continue; fi
         if [ ! -d "$link" ]; then

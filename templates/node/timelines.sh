@@ -2,7 +2,7 @@
 
 own_timeline() {  # from the control file, or a newer history file that a promotion has written
     newest=$(find "$PGDATA/pg_wal" -name '*.history' -exec basename {} .history \; | sort | tail -n 1)
-    recorded=$(control "$PGDATA" "Latest checkpoint's TimeLineID")
+    recorded=$(control_value "$PGDATA" "Latest checkpoint's TimeLineID")
     newest=$((0x${newest:-0}))
     if [ "$newest" -gt "${recorded:-0}" ]; then printf '%s' "$newest"; else printf '%s' "$recorded"; fi
 }
@@ -10,8 +10,8 @@ own_timeline() {  # from the control file, or a newer history file that a promot
 # The timeline of a standby's data. The newest history file does not show it: a standby also fetches the files of
 # timelines that it cannot follow.
 replayed_timeline() {
-    recorded=$(control "$PGDATA" "Latest checkpoint's TimeLineID")
-    needed=$(control "$PGDATA" "Min recovery ending loc's timeline")
+    recorded=$(control_value "$PGDATA" "Latest checkpoint's TimeLineID")
+    needed=$(control_value "$PGDATA" "Min recovery ending loc's timeline")
     if [ "${needed:-0}" -gt "${recorded:-0}" ]; then printf '%s' "$needed"; else printf '%s' "${recorded:-0}"; fi
 }
 
@@ -20,7 +20,7 @@ read_history() {
     history=
     if [ "$primary_timeline" -eq 1 ]; then return; fi
     file=pg_wal/$(printf '%08X' "$primary_timeline").history
-    history=$(ask_primary "$HAOP_REWIND_USER" \
+    history=$(query_primary "$HAOP_REWIND_USER" \
         "SELECT convert_from(pg_read_binary_file('$file'), 'UTF8')") ||
         refuse "cannot read the history file of timeline $primary_timeline on $primary"
 }
@@ -28,26 +28,26 @@ read_history() {
 # The LSN at which the primary's history left a timeline; nothing if the timeline is not in its history.
 fork_of() { printf '%s\n' "$history" | awk -v timeline="$1" '$1 == timeline { print $2 }'; }
 
-past() { awk -v timeline="$1" '$1 ~ /^[0-9]+$/ && $1 + 0 < timeline { print $1, $2 }'; }
+history_before() { awk -v timeline="$1" '$1 ~ /^[0-9]+$/ && $1 + 0 < timeline { print $1, $2 }'; }
 
 # Whether a timeline is the same on this node and the primary, and not two timelines with one number: compares their
-# past.
-is_shared() {  # this node's timeline, the timeline to compare: the same or an earlier one
+# histories.
+has_same_history() {  # this node's timeline, the timeline to compare: the same or an earlier one
     file=$PGDATA/pg_wal/$(printf '%08X' "$1").history
-    [ ! -f "$file" ] || [ "$(past "$2" <"$file")" = "$(printf '%s\n' "$history" | past "$2")" ]
+    [ ! -f "$file" ] || [ "$(history_before "$2" <"$file")" = "$(printf '%s\n' "$history" | history_before "$2")" ]
 }
 
 # Sets fork, the LSN up to which this node and the primary have the same WAL, and own, this node's timelines since then,
 # the newest first. fork is empty if this node has no WAL of its own.
 find_fork() {  # this node's timeline
     fork=0/0 own=
-    if [ "$1" -eq "$primary_timeline" ] && is_shared "$1" "$1"; then fork=$lost_after own=" $1 "; return; fi
+    if [ "$1" -eq "$primary_timeline" ] && has_same_history "$1" "$1"; then fork=$lost_after own=" $1 "; return; fi
     while read -r timeline end _; do
         case $timeline in '' | *[!0-9]*) continue ;; esac
         own="$own $timeline "
         left=$(fork_of "$timeline")
         if [ "$timeline" -eq "$primary_timeline" ]; then left=$end; fi
-        if [ -z "$left" ] || ! is_shared "$1" "$timeline"; then continue; fi
+        if [ -z "$left" ] || ! has_same_history "$1" "$timeline"; then continue; fi
         fork=$left
         if [ "$end" != - ] && [ "$(position "$end")" -lt "$(position "$left")" ]; then fork=$end; fi
         return

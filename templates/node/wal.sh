@@ -52,10 +52,11 @@ continues_after_end() {  # timeline, file of the last segment, its position
     false
 }
 
-# Sets segments, the names of this node's own segments since the fork. Fails if there are none.
+# Sets segments, the names of this node's own segments since the fork, and size, begin, last, last_file and
+# last_timeline for find_end. Fails if there are no such segments.
 list_segments() {
     segments='' last='' last_timeline='' waiting=''
-    size=$(control "$PGDATA" 'Bytes per WAL segment')
+    size=$(control_value "$PGDATA" 'Bytes per WAL segment')
     for file in "$PGDATA/pg_wal"/????????????????????????; do
         name=${file##*/}
         case $name in *[!0-9A-F]*) continue ;; esac

@@ -1,14 +1,14 @@
 # --- PgBouncer's console, configuration file and list of users.
 
-# Whoever runs PgBouncer may use its console through its socket, without a password. The folder's own path may be longer than
-# that of a socket may be.
+# The user that runs PgBouncer can use the console through the Unix socket, without a password. The socket is opened
+# through a file descriptor, because the folder's path may exceed the limit for socket paths.
 console() {  # seconds, arguments of psql
     seconds=$1
     shift
     PGOPTIONS='' timeout "$seconds" "${bin}psql" -XAtqw -h /proc/self/fd/4 -p "$HAOP_PORT" -U pgbouncer -d pgbouncer "$@" 4<"$state"
 }
 
-reload() { until console 5 -c RELOAD 2>/dev/null || ! is_running; do sleep 0.1; done; }  # it may be starting
+reload() { until console 5 -c RELOAD 2>/dev/null || ! script_is_running; do sleep 0.1; done; }  # PgBouncer may be starting
 
 version() {  # PATH may lead to another PgBouncer than the package's
     program=$("$pgbouncer" --version | sed -n 's/^PgBouncer //p')
@@ -16,7 +16,7 @@ version() {  # PATH may lead to another PgBouncer than the package's
     case $package in "$program"*) echo "$package" ;; *) echo "$program" ;; esac
 }
 
-is_before() {  # a version 1.x
+version_is_before() {  # a version 1.x
     minor=${installed#*.}
     [ "${installed%%.*}" = 1 ] && [ "${minor%%[!0-9]*}" -lt "${1#*.}" ]
 }
@@ -31,7 +31,7 @@ client_tls_key_file = $HAOP_SECRETS/server.key"
     else
         tls='server_tls_sslmode = disable'
     fi
-    if is_before 1.21; then prepared=; else prepared='max_prepared_statements = 200'; fi
+    if version_is_before 1.21; then prepared=; else prepared='max_prepared_statements = 200'; fi
     cat >"$ini.new" <<INI
 [databases]
 %include $state/writes
@@ -59,7 +59,7 @@ server_login_retry = 0.1
 # A stopped container has no name, and may get another address.
 dns_nxdomain_ttl = 0
 dns_max_ttl = 1
-# A server that vanishes from the network says nothing.
+# Detect a server that disappears from the network without closing its connections.
 tcp_keepidle = 5
 tcp_keepintvl = 2
 tcp_keepcnt = 3
@@ -72,14 +72,14 @@ INI
     mv "$ini.new" "$ini"
 }
 
-# What a client has set must not reach the next one. Not DISCARD ALL, which would also release advisory locks, without an error.
+# A client's settings must not leak to the next client. Not DISCARD ALL, which would also release advisory locks, without an error.
 reset_query() {
     printf 'RESET ROLE; '
-    if is_before 1.21; then
+    if version_is_before 1.21; then
         printf 'DEALLOCATE ALL; '  # the next client may have a prepared statement of the same name
-    elif ! is_before 1.26 && [ "$major" -lt 18 ]; then
-        # These servers do not report search_path. PgBouncer would miss the reset, and not set that of a client's login again:
-        # end the session instead.
+    elif ! version_is_before 1.26 && [ "$major" -lt 18 ]; then
+        # These servers do not report search_path. PgBouncer would miss the reset, and not restore the client's startup value:
+        # terminate the session instead.
         printf '%s ' "SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) WHERE" \
             "pg_catalog.current_setting('search_path') OPERATOR(pg_catalog.<>) pg_catalog.set_config('search_path', NULL, false);"
     fi
@@ -88,21 +88,21 @@ reset_query() {
 
 # Each client and each session of a server needs a file descriptor, and the usual soft limit is 1,024.
 # shellcheck disable=SC3045 # dash, bash and BusyBox have these options
-allow_clients() {
+raise_file_limit() {
     clients=$HAOP_CLIENTS wanted=$((4 * HAOP_CLIENTS))
     if [ "$(ulimit -Sn)" -ge "$wanted" ] || ulimit -Sn "$wanted" 2>/dev/null; then return; fi
     files=$(ulimit -Hn)
     ulimit -Sn "$files"
     if [ "$((files * 3 / 4))" -ge "$clients" ]; then return; fi
     clients=$((files * 3 / 4))
-    say WARNING "accept only $clients clients: the hard limit of open files is $files; raise it to $wanted (ulimit -Hn)"
+    log_line WARNING "accept only $clients clients: the hard limit of open files is $files; raise it to $wanted (ulimit -Hn)"
 }
 
-# What `haop up` changes without a restart, which would end the sessions of all clients.
-settings() { cat "$HAOP_SECRETS/password" "$HAOP_SECRETS/size" "$HAOP_SECRETS"/*.crt 2>/dev/null || true; }
+# The settings that `haop up` changes by a reload: a restart would disconnect all clients.
+reloadable_settings() { cat "$HAOP_SECRETS/password" "$HAOP_SECRETS/size" "$HAOP_SECRETS"/*.crt 2>/dev/null || true; }
 
-apply() {
-    applied=$(settings)
+apply_settings() {
+    applied=$(reloadable_settings)
     printf '*:*:*:haop_pooler:%s\n' "$(cat "$HAOP_SECRETS/password")" >"$state/passfile"
     write_users
     configure
@@ -119,18 +119,18 @@ write_users() {
 }
 
 # An old PgBouncer runs auth_query in the client's database, whose owner could define the function. So it gets a copy of the
-# verifiers instead. The primary answers once they differ from the copy, or after 5 s.
+# verifiers instead. The query returns once they differ from the copy, or after 5 s.
 copy_verifiers() {
     lines="SELECT coalesce(string_agg(format('\"%s\" \"%s\"', replace(rolname, '\"', '\"\"'), passwd), chr(10) ORDER BY rolname), '')
         FROM pg_roles, haop_pooler.credentials(rolname)
         WHERE rolcanlogin AND NOT rolsuper AND rolname <> current_user AND rolname !~ '[[:cntrl:]]' AND passwd <> ''"
     copied=
-    while is_running; do
+    while script_is_running; do
         digest=$(printf '%s' "$copied" | sha256sum)
         if ! found=$(query_primary -c "DO \$\$BEGIN FOR i IN 1..100 LOOP
             EXIT WHEN sha256(convert_to(($lines), 'UTF8')) <> '\\x${digest%% *}'; PERFORM pg_sleep(0.05); COMMIT; END LOOP; END\$\$" \
             -c "$lines"); then
-            if [ "$(primary)" ]; then sleep 1; else sleep 0.1; fi
+            if [ "$(primary_address)" ]; then sleep 1; else sleep 0.1; fi
         elif [ "$found" != "$copied" ]; then
             if printf '%s\n' "$found" >"$state/verifiers" && write_users; then copied=$found; reload; else sleep 1; fi
         fi

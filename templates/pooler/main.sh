@@ -2,11 +2,11 @@
 
 pools() { console 5 -c 'SHOW POOLS' --csv -P tuples_only=off; }
 
-# PgBouncer ends with this script: alone it would go on leading clients to a node that is no longer the primary.
+# PgBouncer is killed when this script exits: it would keep routing clients to a former primary.
 start() {
     "$pgbouncer" "$ini" 4<"$state" &
     server=$!
-    while kill -0 "$server" 2>/dev/null; do if is_running; then sleep 1; else kill -KILL "$server"; break; fi; done &
+    while kill -0 "$server" 2>/dev/null; do if script_is_running; then sleep 1; else kill -KILL "$server"; break; fi; done &
 }
 
 serve() {
@@ -14,19 +14,19 @@ serve() {
     rm -f "$state"/*
     touch "$state/writes" "$state/reads" "$state/verifiers"
     installed=$(version) lookup=
-    if ! is_before 1.21; then lookup=" auth_user=haop_pooler auth_dbname=$HAOP_DATABASE"; fi  # see copy_verifiers
-    allow_clients
-    apply
+    if ! version_is_before 1.21; then lookup=" auth_user=haop_pooler auth_dbname=$HAOP_DATABASE"; fi  # see copy_verifiers
+    raise_file_limit
+    apply_settings
     now=$applied
     start
     parts=
-    if is_before 1.21; then
+    if version_is_before 1.21; then
         copy_verifiers &
         parts=$!
     fi
     ports=$HAOP_PORTS
     for host in $HAOP_HOSTS; do
-        follow "$host" "${ports%% *}" &
+        watch_node "$host" "${ports%% *}" &
         parts="$parts $!"
         ports=${ports#* }
     done
@@ -35,23 +35,23 @@ serve() {
     while kill -0 $parts 2>/dev/null; do
         if ! kill -0 "$server" 2>/dev/null; then
             if wait "$server" || [ "$?" -le 128 ]; then break; fi
-            say WARNING 'PgBouncer was killed: start it again'
+            log_line WARNING 'PgBouncer was killed: start it again'
             start
         fi
-        before=$now now=$(settings)  # the same twice: nobody is writing them
-        if [ "$now" = "$before" ] && [ "$now" != "$applied" ]; then apply; reload; fi
+        before=$now now=$(reloadable_settings)  # two equal reads: no write is in progress
+        if [ "$now" = "$before" ] && [ "$now" != "$applied" ]; then apply_settings; reload; fi
         sleep 1 &
-        wait "$!" || true  # a signal ends this wait, not that of a program
+        wait "$!" || true  # a signal interrupts wait, but not a foreground program
     done
-    say FATAL 'a part of the pooler has ended' >&2
+    log_line FATAL 'a part of the pooler has ended' >&2
     # shellcheck disable=SC2086
     kill "$server" $parts 2>/dev/null || true
     exit 1
 }
 
 pgbouncer=$(command -v pgbouncer || echo /usr/sbin/pgbouncer)
-if [ ! -x "$pgbouncer" ]; then say FATAL 'pgbouncer is missing: install its package' >&2; exit 78; fi
+if [ ! -x "$pgbouncer" ]; then log_line FATAL 'pgbouncer is missing: install its package' >&2; exit 78; fi
 case ${1:-serve} in
     hold | expire | resume | pools | serve | version) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
-    *) say FATAL "unknown command: $1" >&2; exit 78 ;;
+    *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

@@ -1,14 +1,14 @@
 # --- Pausing clients during a switchover.
 
-# Prints "blocked" if a transaction did not end in time; fails if PgBouncer cannot do it.
+# Prints "blocked" if a transaction did not end in time; fails if PgBouncer cannot pause.
 hold() {
-    while sleep 1 >/dev/null 2>&1 && is_running; do echo; done &  # a host that prints nothing counts as lost
+    while sleep 1 >/dev/null 2>&1 && script_is_running; do echo; done &  # keepalive: haop takes a silent host for unreachable
     pulse=$!
     trap 'kill "$pulse" 2>/dev/null || true' EXIT
     if ! await_primary || ! names=$(databases); then echo 'it cannot log in to a primary' >&2; return 1; fi
-    printf '%s\n' "$names" >>"$state/paused"  # an earlier pause may still last
-    earlier=$(cat "$state/timer" 2>/dev/null) || earlier=  # of a command that was killed: it would end this pause too soon
-    setsid sh "$0" expire "$2" >/dev/null 2>&1 &  # whoever asked for this may be killed, with all of its group
+    printf '%s\n' "$names" >>"$state/paused"  # an earlier pause may still be active
+    earlier=$(cat "$state/timer" 2>/dev/null) || earlier=  # the timer of a killed command would resume too early
+    setsid sh "$0" expire "$2" >/dev/null 2>&1 &  # the caller may be killed with its process group
     echo "$!" >"$state/timer"
     kill "$earlier" 2>/dev/null || true
     if for_paused "$1" PAUSE; then return; else code=$?; fi
@@ -16,7 +16,7 @@ hold() {
     echo blocked
 }
 
-# Those of the primary, quoted. A PAUSE without a name would also stop the reads, and wait for their transactions.
+# The primary's databases, quoted. A PAUSE without a name would also stop the reads, and wait for their transactions.
 databases() {
     query_primary -c "SELECT format('\"%s\"', replace(datname, '\"', '\"\"')) FROM pg_database
         WHERE datallowconn AND datname NOT IN ('pgbouncer', current_database() || '_read') AND datname !~ '[[:cntrl:]]'"
@@ -25,7 +25,7 @@ databases() {
 # Fails only if PgBouncer does not answer in time.
 for_paused() { sed "s/.*/$2 &;/" "$state/paused" | console "$1" -f - 2>/dev/null; }  # seconds, PAUSE or RESUME
 
-# One that has just started may not be noticed yet; that would end the pause.
+# A primary that has just started may not be detected yet; its detection would end the pause.
 await_primary() {
     for _ in 1 2 3 4 5 6; do if cat "$state"/primary-* >/dev/null 2>&1; then return; fi; sleep 1; done
     return 1
@@ -33,13 +33,13 @@ await_primary() {
 
 expire() {
     sleep "$1"
-    if [ "$(cat "$state/timer" 2>/dev/null)" != "$$" ]; then return 0; fi  # it has outlived its pause: the pooler was restarted
+    if [ "$(cat "$state/timer" 2>/dev/null)" != "$$" ]; then return 0; fi  # a stale timer: the pooler was restarted
     rm -f "$state/timer"
     for_paused 86400 RESUME
 }
 
 resume() {  # fails if PgBouncer does not answer; then the timer stays
-    if [ ! -f "$state/timer" ]; then return; fi  # whoever has paused it by hand resumes it
+    if [ ! -f "$state/timer" ]; then return; fi  # leave a manual PAUSE to the operator
     for_paused 5 RESUME || return 1
     kill "$(cat "$state/timer")" 2>/dev/null || true
     rm -f "$state/timer" "$state/paused"

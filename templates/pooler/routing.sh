@@ -2,70 +2,71 @@
 
 conninfo() {  # host, port
     printf '%s' "host=$1 port=$2 user=haop_pooler passfile=$(quoted "$state/passfile") dbname=$HAOP_DATABASE" \
-        " application_name=pooler connect_timeout=2$(verified)"
+        " application_name=pooler connect_timeout=2$(auth_options)"
 }
 
 query() { timeout 10 "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -d "$@" 2>/dev/null; }  # connection string, arguments of psql
 
-primary() { cat "$state"/primary-* 2>/dev/null | sed 's/host=//; s/port=//; q'; }  # its host and port, if there is one
+primary_address() { cat "$state"/primary-* 2>/dev/null | sed 's/host=//; s/port=//; q'; }  # host and port; nothing without a primary
 
-query_primary() { place=$(primary) && [ "$place" ] && query "$(conninfo "${place% *}" "${place#* }")" "$@"; }
+query_primary() { place=$(primary_address) && [ "$place" ] && query "$(conninfo "${place% *}" "${place#* }")" "$@"; }
 
-# Ask a node what it is: the timeline of a primary, "standby" while it receives WAL, else "alone". It answers once it is no
-# longer what it was, or after 5 s: a server that hangs accepts connections and says nothing. Each COMMIT lets vacuum go on.
-ask() {  # connection string; whether it was in recovery
+# Prints a node's role: the timeline of a primary, "standby" while it receives WAL, else "alone". The query returns when
+# the recovery state changes, or after 5 s, so that a hung server causes a timeout. Each COMMIT releases the snapshot,
+# which would block vacuum.
+await_role() {  # connection string; whether it was in recovery
     query "$1" -c "DO \$\$BEGIN FOR i IN 1..100 LOOP
         EXIT WHEN pg_is_in_recovery() IS DISTINCT FROM $2; PERFORM pg_sleep(0.05); COMMIT; END LOOP; END\$\$" \
         -c "SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8)
             WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby' ELSE 'alone' END"
 }
 
-follow() {  # host, port
+watch_node() {  # host, port
     node=$(conninfo "$1" "$2")
     was=NULL answer=
-    while is_running; do
+    while script_is_running; do
         before=$answer
-        answer=$(ask "$node" "$was") || answer=
+        answer=$(await_role "$node" "$was") || answer=
         case $answer in
-            standby) was=true; offer "$1" "$2" || true ;;
-            # Every standby is alone for a moment before its promotion: keep its readers, and ask again at once.
-            alone) was=true; if [ "$before" = alone ]; then withdraw "$1" "$2"; fi ;;
-            ?*) if { [ "$was" = false ] && ! leads_to_standby; } || point "$1" "$2" "$answer"; then was=false; else sleep 1; fi ;;
-            *) was=NULL; rm -f "$state/primary-$1-$2"; withdraw "$1" "$2"; sleep 1 ;;
+            standby) was=true; add_standby "$1" "$2" || true ;;
+            # Every standby loses its WAL receiver just before its promotion: keep its readers, and query again at once.
+            alone) was=true; if [ "$before" = alone ]; then remove_standby "$1" "$2"; fi ;;
+            ?*) if { [ "$was" = false ] && ! writes_go_to_standby; } || route_writes "$1" "$2" "$answer"; then was=false; else sleep 1; fi ;;
+            *) was=NULL; rm -f "$state/primary-$1-$2"; remove_standby "$1" "$2"; sleep 1 ;;
         esac
     done
 }
 
-# Whether the node that gets the writes follows another by now: it had been promoted by mistake, and its timeline is void.
-leads_to_standby() {
-    led=$(sed 's/.* = //; s/ auth_user=.*//; q' "$state/writes")  # first: a node is no standby any more when it gets them
+# Whether the node that gets the writes has become a standby: it was promoted by mistake, and its timeline is abandoned.
+writes_go_to_standby() {
+    led=$(sed 's/.* = //; s/ auth_user=.*//; q' "$state/writes")  # read first: a node is removed from the standbys before it gets the writes
     cat "$state"/standby-* 2>/dev/null | grep -qxF "$led"
 }
 
-point() {  # host, port, its timeline: that of a former primary is older; fails if it has to be repeated
-    if [ "$((0x$3))" -lt "$((0x$(cat "$state/timeline" 2>/dev/null || echo 0)))" ] && ! leads_to_standby; then return; fi
+route_writes() {  # host, port, timeline; ignores a former primary on an older timeline; fails if it must be retried
+    if [ "$((0x$3))" -lt "$((0x$(cat "$state/timeline" 2>/dev/null || echo 0)))" ] && ! writes_go_to_standby; then return; fi
     rm -f "$state"/primary-* "$state/standby-$1-$2"
     echo "$3" >"$state/timeline" || return 1
     printf '%s\n' "$HAOP_DATABASE = host=$1 port=$2$lookup" "* = host=$1 port=$2$lookup" >"$state/writes.new" &&
         mv "$state/writes.new" "$state/writes" || return 1
-    say LOG "send clients to $1:$2"
+    log_line LOG "send clients to $1:$2"
     reload
     resume || return 1
     echo "host=$1 port=$2" >"$state/primary-$1-$2" || return 1
-    read_from
+    route_reads
 }
 
-offer() { { [ -s "$state/standby-$1-$2" ] || echo "host=$1 port=$2" >"$state/standby-$1-$2"; } && read_from; }
+add_standby() { { [ -s "$state/standby-$1-$2" ] || echo "host=$1 port=$2" >"$state/standby-$1-$2"; } && route_reads; }
 
-withdraw() {
+remove_standby() {
     if [ ! -f "$state/standby-$1-$2" ]; then return; fi
     rm -f "$state/standby-$1-$2"
-    read_from
+    route_reads
 }
 
-# Reads go to a standby that receives WAL, or else to the primary; while there is neither, they stay where they are.
-# Several loops may do this at once: each looks again.
-read_from() {
+# Reads go to a standby that receives WAL, or else to the primary; while there is neither, the route stays.
+# Several loops may run this concurrently, so each checks the result again.
+route_reads() {
     while place=$(cat "$state"/standby-* "$state"/primary-* 2>/dev/null | head -n 1) && [ "$place" ]; do
         line="${HAOP_DATABASE}_read = $place dbname=$HAOP_DATABASE$lookup"
         if [ "$line" = "$(cat "$state/reads")" ]; then return; fi

@@ -63,14 +63,14 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
 @pytest.mark.quick
 @pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "360s"])])
 def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
-    """Runs the script's `remove` with the service's environment and an rclone stub that prints its arguments."""
+    """Runs the script's `prune_store` with the service's environment and an rclone stub that prints its arguments."""
     made = support.make_project(folder / "shop")
     env = made.project.root / ".env"
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")
     cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
     (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
-    (remove,) = re.findall(r"(?ms)^remove\(\) \{.*?^\}", cluster.stack()["offsite.sh"])
-    script = f'state=. here=closed: repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nremove'
+    (remove,) = re.findall(r"(?ms)^prune_store\(\) \{.*?^\}", cluster.stack()["offsite.sh"])
+    script = f'state=. here=closed: repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nprune_store'
     environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
     done = subprocess.run(
         ("sh", "-euc", script), cwd=folder, env=environment, capture_output=True, text=True, check=True

@@ -23,6 +23,6 @@ def test_the_last_reason_is_found(folder, printed, reason):
     (folder / "errors").write_text(f"{printed}\n")
     script = shipped("templates") / "backup/offsite_store.sh"
     done = subprocess.run(
-        ("sh", "-c", '. "$0"; why errors', script), cwd=folder, capture_output=True, text=True, check=True
+        ("sh", "-c", '. "$0"; rclone_error errors', script), cwd=folder, capture_output=True, text=True, check=True
     )
     assert done.stdout == f"{reason}\n"

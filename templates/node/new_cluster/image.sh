@@ -14,18 +14,18 @@ run_scripts() {  # files
         shift
     done
     if ! cmp -s "$work/trust.hba" "$side/pg_hba.conf"; then
-        say WARNING "an init script has changed pg_hba.conf; the nodes use only stack/pg_hba.conf"
+        log_line WARNING "an init script has changed pg_hba.conf; the nodes use only stack/pg_hba.conf"
     fi
     stop_server
     cp "$work/initdb.hba" "$side/pg_hba.conf"
     start_server  # with what the scripts have set: a wrong setting fails here, while the cluster can still be discarded
 }
 
-# Prints the settings that the image or its scripts have made, each after a word: "used"; "overridden" by haop's
+# Prints the settings that the image or its scripts have made, each after its status: "used"; "overridden" by haop's
 # postgresql.conf; or "own", which haop sets for each node. Left out are the lines that initdb has added to the image's
 # sample file, so that a cluster has the same defaults on every runtime.
 image_settings() {
-    admin -F ' ' -v side="$side" -v data="$PGDATA" -v work="$work" -v stack="$HAOP_STACK" \
+    superuser_psql -F ' ' -v side="$side" -v data="$PGDATA" -v work="$work" -v stack="$HAOP_STACK" \
         -v own="{$own_parameters}" <<'SQL'
 WITH lines AS (
     SELECT string_to_array(pg_read_file(:'side' || '/postgresql.conf'), E'\n') AS final,
@@ -52,8 +52,8 @@ keep_image_settings() {
     image_settings >"$work/settings" || refuse "cannot read the settings of the image and its init scripts"
     while read -r use name _; do
         case $use in
-            own) say WARNING "$name of the image or an init script is not used: haop sets it" ;;
-            overridden) say WARNING "$name of the image or an init script is not used: set it under [postgres.parameters]" ;;
+            own) log_line WARNING "$name of the image or an init script is not used: haop sets it" ;;
+            overridden) log_line WARNING "$name of the image or an init script is not used: set it under [postgres.parameters]" ;;
         esac
     done <"$work/settings"
     if ! grep -qv '^own ' "$work/settings"; then return; fi

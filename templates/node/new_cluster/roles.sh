@@ -2,7 +2,7 @@
 
 literal() { printf "'%s'" "$(printf '%s' "$1" | sed "s/'/''/g")"; }
 
-account() {  # purpose, name, password: for roles.sql
+role_sql() {  # purpose, name, password: for roles.sql
     printf "SELECT set_config('haop.%s', %s, false), set_config('haop.%s_verifier', %s, false);\n" \
         "$1" "$(literal "$2")" "$1" "$(literal "$3")"
 }
@@ -12,16 +12,16 @@ password_of() {  # role: the text after the fourth colon in the password file, u
         sed 's/\\\(.\)/\1/g'
 }
 
-accounts() {
+roles_sql() {
     printf "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;\n"
     printf "SET log_error_verbosity = 'terse';\n"  # no CONTEXT: it would show the statement with the password
-    account owner "$database_owner" "$(cat "$HAOP_SECRETS/owner_password")"
-    account replication "$HAOP_REPLICATION_USER" "$(password_of "$HAOP_REPLICATION_USER")"
-    account rewind "$HAOP_REWIND_USER" "$(password_of "$HAOP_REWIND_USER")"
-    account monitor "$HAOP_MONITOR_USER" "$(password_of "$HAOP_MONITOR_USER")"
+    role_sql owner "$database_owner" "$(cat "$HAOP_SECRETS/owner_password")"
+    role_sql replication "$HAOP_REPLICATION_USER" "$(password_of "$HAOP_REPLICATION_USER")"
+    role_sql rewind "$HAOP_REWIND_USER" "$(password_of "$HAOP_REWIND_USER")"
+    role_sql monitor "$HAOP_MONITOR_USER" "$(password_of "$HAOP_MONITOR_USER")"
 }
 
-database() {
+database_sql() {
     if [ "$POSTGRES_DB" = postgres ]; then
         printf ';\nALTER DATABASE postgres OWNER TO "%s";\n' "$database_owner"  # initdb has created it
         return

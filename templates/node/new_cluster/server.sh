@@ -5,12 +5,12 @@ scripts=/docker-entrypoint-initdb.d
 work=$(mktemp -d)
 
 refuse() {
-    say FATAL "refuse: $1"
+    log_line FATAL "refuse: $1"
     if [ "$patroni" ]; then printf '%s\n' "$1" >"$HAOP_FAILURE"; fi
     exit 78
 }
 
-admin() {  # with options that override settings of haop.toml, such as a read-only default
+superuser_psql() {  # with options that override settings of haop.toml, such as a read-only default
     PGOPTIONS=$session_options \
         psql -XAtqw -v ON_ERROR_STOP=1 -v SHOW_CONTEXT=never -h /var/run/postgresql -U postgres -d postgres "$@"
 }
