@@ -31,7 +31,7 @@ class Server:
         self.data = folder / "data"
         self.port = support.free_ports(1)
         self._run_as = preflight.choose(None, folder)
-        self._bin = support.programs(major, self._run_as, folder)
+        self.programs = support.programs(major, self._run_as, folder)
         folder.chmod(0o777)
         self._do("initdb", "-D", str(self.data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--wal-segsize=1")
         with (self.data / "postgresql.conf").open("a") as file:
@@ -41,7 +41,7 @@ class Server:
             )
 
     def _do(self, program: str, *arguments: str) -> str:
-        done = run((str(self._bin / program), *arguments), run_as=self._run_as, cwd=Path("/"))
+        done = run((str(self.programs / program), *arguments), run_as=self._run_as, cwd=Path("/"))
         return done.stdout
 
     def start(self) -> None:
@@ -66,7 +66,7 @@ class Server:
 
     def waldump_ends(self, wal: Path, start: Lsn) -> Lsn:
         """The end of the last record that pg_waldump finds from `start` on; `start` if it finds none."""
-        argv = ("sh", "-c", f"'{self._bin}/pg_waldump' -p '{wal}' -t 1 -s {start} 2>/dev/null | tail -n 1")
+        argv = ("sh", "-c", f"'{self.programs}/pg_waldump' -p '{wal}' -t 1 -s {start} 2>/dev/null | tail -n 1")
         output = run(argv, run_as=self._run_as, cwd=Path("/")).stdout
         if start.position % PAGE == (24 if start.position % SEGMENT > PAGE else 40):  # just after a page header
             start = Lsn(start.position - start.position % PAGE)
