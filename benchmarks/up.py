@@ -109,7 +109,7 @@ def bare(root: Path, system: Installation) -> float:
 
 
 def locale(major: int) -> tuple[str, ...]:
-    """As templates/node.sh.j2 is rendered."""
+    """As templates/node/node.sh.j2 is rendered."""
     if major >= 17:
         return ("--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--locale=C")
     return ("--locale=C.UTF-8",)

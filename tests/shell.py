@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from haop.system.resources import shipped
 
-NODE = ("common.sh", "node/timelines.sh", "node/wal.sh")
-BACKUP = ("common.sh", "backup/repository.sh", "backup/writer.sh", "backup/wal.sh", "backup/scan.sh")
+NODE = ("common/lib.sh", "node/timelines.sh", "node/wal.sh")
+BACKUP = ("common/lib.sh", "backup/repository.sh", "backup/writer.sh", "backup/wal.sh", "backup/scan.sh")
 
 
 def call(files: Iterable[str], commands: str, **variables: object) -> str:

@@ -67,7 +67,8 @@ def rendered(folder: Path) -> list[Path]:
 
 def unrendered(names: Collection[str]) -> set[str]:
     """The templates of scripts that are neither among these scripts nor included by one of them."""
-    seen = sources(*(f"{name}.j2" for name in names if (TEMPLATES / f"{name}.j2").exists()))
+    found = (path for name in names for path in TEMPLATES.rglob(f"{name}.j2"))
+    seen = sources(*(str(path.relative_to(TEMPLATES)) for path in found))
     return {str(path.relative_to(TEMPLATES)) for path in TEMPLATES.rglob("*.sh*") if path not in seen}
 
 

@@ -41,7 +41,7 @@ class Provocation:
     """An alert, and how a cluster is broken until it comes."""
 
     name: str
-    alert: str  # in templates/alerts.yml
+    alert: str  # in templates/monitoring/alerts.yml
     also: tuple[str, ...] = ()  # other alerts that the same fault may cause
     does: str
     patience: int  # seconds that its rule waits

@@ -24,7 +24,7 @@ from haop.model.service import Endpoint, Service
 from haop.system.files import built, shipped, sources
 
 INNER_PORT = 5432
-_USER = "65534"  # templates/endpoint/endpoint.sh.j2 has it, too
+_USER = "65534"  # templates/endpoint/container.sh has it, too
 _WAITING = 2000  # connections besides those that a server takes
 
 __all__ = ["WAIT_SECONDS", "address", "is_published"]

@@ -59,7 +59,7 @@ class Monitoring(Sidecar):
         """The service; the addresses for alerts are in a file that only it can read."""
         files = {
             f"{self.name}/Dockerfile": shipped("compose") / self.name / "Dockerfile",
-            f"{self.name}/alerts.yml": shipped("templates") / "alerts.yml",
+            f"{self.name}/alerts.yml": shipped("templates") / "monitoring/alerts.yml",
             **{f"{self.name}/agent/{name}": shipped("agent") / name for name in ("__init__.py", "monitor.py")},
         }
         secrets = {"addresses": around.secrets.get(ADDRESSES, "")}

@@ -13,10 +13,10 @@ from haop.model.service import Service
 from haop.system.files import built, shipped, sources
 
 PORT = 6432
-READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler.sh.j2 has it, too
+READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler/routing.sh has it, too
 _CLIENTS = 1000
 _PAUSE_SECONDS = 5.0
-_SHORTEST_PAUSE, _LONGEST_PAUSE = 0.1, 30  # well within query_wait_timeout of templates/pooler.sh.j2
+_SHORTEST_PAUSE, _LONGEST_PAUSE = 0.1, 30  # well within query_wait_timeout of templates/pooler/config.sh
 _SWITCH_SECONDS = 10  # after the pause's own time: then clients go on, whatever has become of haop
 _USER = "6432"  # that of compose/pgbouncer/Dockerfile
 
@@ -93,7 +93,7 @@ class Pooler(Sidecar):
                 "HAOP_DATABASE": around.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
                 # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("pooler.sh", *sources("pooler.sh.j2")),
+                "HAOP_SCRIPT": built("pooler.sh", *sources("pooler/pooler.sh.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             stop_signal="SIGINT",

@@ -25,7 +25,7 @@ from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _READY_SECONDS = 10.0
-_PREPARES_SINCE = (1, 21)  # templates/pooler.sh.j2 has it, too
+_PREPARES_SINCE = (1, 21)  # templates/pooler/config.sh has it, too
 
 _NO_NAME = re.compile(r'\b\d|[^\w .,;*()"=]')
 _HEAD = 60  # characters

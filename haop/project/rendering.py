@@ -107,7 +107,7 @@ def hosts(spec: ClusterSpec, placed: Mapping[str, Mapping[str, Service]]) -> dic
         spec: the cluster as `haop.toml` declares it.
         placed: the services of each host.
     """
-    template, files = _environment().get_template("host.yaml.j2"), {}
+    template, files = _environment().get_template("hosts/host.yaml.j2"), {}
     for host, services in placed.items():
         values = {"cluster": spec.name, "host": host, "compose": spec.compose, "services": list(services.values())}
         values["mount"] = layout(spec.postgres).mount
@@ -141,7 +141,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
 def project(spec: ClusterSpec) -> dict[str, str]:
     """The files that `haop init` writes beside `stack/`, as file name to content. Each call makes new passwords."""
     environment = _environment()
-    toml = environment.get_template("haop.toml.j2").render(
+    toml = environment.get_template("project/haop.toml.j2").render(
         name=spec.name,
         postgres=spec.postgres,
         runtime=spec.runtime,
@@ -161,7 +161,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         kinds=[kind.name for kind in sidecar_kinds()],
     )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
-    env = environment.get_template("env.j2")
+    env = environment.get_template("project/env.j2")
     shape = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {
         "haop.toml": toml,
@@ -169,7 +169,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
             shape, example=False, secret=lambda: secrets.token_urlsafe(24), identity=lambda: secrets.token_hex(8)
         ),
         ".env.example": env.render(shape, example=True, secret=lambda: "change-me", identity=lambda: "change-me"),
-        ".gitignore": environment.get_template("gitignore.j2").render(),
+        ".gitignore": environment.get_template("project/gitignore.j2").render(),
     }
 
 
@@ -216,8 +216,10 @@ def _toml(text: str) -> str:
 
 @cache  # it takes longer to compile a template than to render it
 def _environment(*, escaping: bool = False) -> Environment:
+    """Finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`."""
+    templates = shipped("templates")
     environment = Environment(
-        loader=FileSystemLoader(shipped("templates")),
+        loader=FileSystemLoader([templates, *sorted(path for path in templates.iterdir() if path.is_dir())]),
         undefined=StrictUndefined,
         keep_trailing_newline=True,
         autoescape=escaping,  # noqa: S701 - off for shell, TOML and PostgreSQL settings

@@ -5,7 +5,7 @@ refuse() {
     exit 78
 }
 
-# Prints a dot every five seconds: haop takes a long silence for a hung Docker.
+# Prints a dot every five seconds: the caller takes a long silence for a hung Docker.
 start_keepalive() {
     while sleep 5 >/dev/null 2>&1 && script_is_running; do echo .; done >&2 &
     ticker=$!

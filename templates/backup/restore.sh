@@ -45,7 +45,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     fi
     if [ -z "${HAOP_UNWATCHED:-}" ]; then
         exec 6<&0
-        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # the input closes when the calling haop exits
+        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # the input closes when the caller exits
         watcher=$!
     fi
     exec 7<"$backups"  # see prune

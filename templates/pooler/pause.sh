@@ -2,7 +2,7 @@
 
 # Prints "blocked" if a transaction did not end in time; fails if PgBouncer cannot pause.
 hold() {
-    while sleep 1 >/dev/null 2>&1 && script_is_running; do echo; done &  # keepalive: haop takes a silent host for unreachable
+    while sleep 1 >/dev/null 2>&1 && script_is_running; do echo; done &  # keepalive: the caller takes a silent host for unreachable
     pulse=$!
     trap 'kill "$pulse" 2>/dev/null || true' EXIT
     if ! await_primary || ! names=$(databases); then echo 'it cannot log in to a primary' >&2; return 1; fi

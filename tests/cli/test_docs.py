@@ -138,7 +138,7 @@ def test_a_translation_follows_the_current_english_page(name: str) -> None:
 def test_no_file_names_an_unpublished_address_or_package() -> None:
     # tests/releases has what earlier releases wrote.
     files = [path for path in shellcheck.checked_in() if path != Path(__file__) and "releases" not in path.parts]
-    assert ROOT / "templates" / "alerts.yml" in files
+    assert ROOT / "templates" / "monitoring" / "alerts.yml" in files
     found = {str(path): match[0] for path in files if (match := UNPUBLISHED.search(path.read_text(errors="replace")))}
     assert not found
 
@@ -167,8 +167,8 @@ def test_shellcheck_notices_a_template_that_it_does_not_render() -> None:
         str(path.relative_to(shellcheck.TEMPLATES)).removesuffix(".j2")
         for path in shellcheck.TEMPLATES.rglob("*.sh.j2")
     }
-    missed = shellcheck.unrendered(scripts - {"pooler.sh"})
-    assert {name for name in missed if not name.startswith("pooler/")} == {"pooler.sh.j2"}, "others include common.sh"
+    own = {f"pooler/{path.name}" for path in shellcheck.TEMPLATES.glob("pooler/*.sh*")}
+    assert shellcheck.unrendered(scripts - {"pooler/pooler.sh"}) == own, "other scripts include common/"
 
 
 @pytest.mark.parametrize("page", SOURCE_PAGES, ids=lambda page: page.name)

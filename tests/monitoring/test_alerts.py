@@ -18,7 +18,7 @@ from tests.conftest import REQUIRED
 
 pytestmark = pytest.mark.quick
 
-RULES = shipped("templates") / "alerts.yml"
+RULES = shipped("templates") / "monitoring/alerts.yml"
 ALERTS = {rule["alert"]: rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
 # A healthy cluster, one sample a minute. In promtool's tests, time begins at 0.
 HEALTHY = {

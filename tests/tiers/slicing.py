@@ -49,6 +49,9 @@ def _rotated(cases, turn):
 def _uses(text, file):
     path = PurePosixPath(file)
     if path.suffix != ".py":
-        return path.parts[0] == "templates" and path.name.removesuffix(".j2") in text
+        if path.parts[0] != "templates":
+            return False
+        joined = path.suffix == ".sh" and f"{path.parent.name}.sh" in text  # node/wal.sh is a part of node.sh
+        return joined or path.name.removesuffix(".j2") in text
     package = re.escape(".".join(path.parent.parts))
     return bool(re.search(rf"^\s*from {package}(\.{path.stem} import| import .*\b{path.stem}\b)", text, re.MULTILINE))

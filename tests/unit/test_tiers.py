@@ -57,7 +57,8 @@ def test_the_rotation_reaches_every_case(commits_per_run):
     [
         (["haop/operations/up.py"], ["a.py"]),
         (["haop/operations/down.py", "haop/operations/up.py"], ["b.py", "a.py"]),
-        (["templates/node.sh.j2"], ["b.py"]),
+        (["templates/node/node.sh.j2"], ["b.py"]),
+        (["templates/node/wal.sh"], ["b.py"]),
         (["a.py"], ["a.py"]),
         (["README.md", "haop/operations/upgrade.py"], []),
     ],

@@ -46,7 +46,7 @@ def metrics(
     if dashboard:
         text = f"{json.dumps(drawn.dashboard(), indent=2)}\n"
     elif rules:
-        text = (shipped("templates") / "alerts.yml").read_text(encoding="utf-8")
+        text = (shipped("templates") / "monitoring/alerts.yml").read_text(encoding="utf-8")
     else:
         text = server.text(open_cluster(ctx))
     OUT.print(text, end="", soft_wrap=True, highlight=False, markup=False)
