@@ -4,7 +4,7 @@ import os
 import subprocess
 from collections.abc import Iterable
 
-from haop.system.resources import shipped
+from haop.system.files import shipped
 
 NODE = ("common/lib.sh", "node/timelines.sh", "node/wal.sh")
 BACKUP = ("common/lib.sh", "backup/repository.sh", "backup/writer.sh", "backup/wal.sh", "backup/scan.sh")

@@ -2,7 +2,7 @@
 
 import re
 
-from haop.system.resources import shipped, sources
+from haop.system.files import shipped, sources
 
 TEMPLATES = shipped("templates")
 
