@@ -405,7 +405,7 @@ def _lists(document: dict[str, list[int]]) -> Lists:
 # Transactions of a drill's clients, and whether their effects are those of transactions. Pure.
 #
 # Each transaction appends its id to two lists, and transfers 1 from one account to another. Lists keep the order, so
-# they show more than rows do: a transaction that took effect twice, in part, or at another place than its client was told.
+# they show more than rows do: a transaction that was applied twice, in part, or out of order.
 
 
 class Effects(NamedTuple):
