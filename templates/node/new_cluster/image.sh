@@ -36,7 +36,8 @@ WITH lines AS (
     SELECT DISTINCT ON (1, 2) lower(name) AS name, sourcefile = :'stack' || '/postgresql.conf' AS of_haop, setting,
         sourcefile = :'side' || '/postgresql.conf' AND final[sourceline] = initial[sourceline]
             AND final[sourceline] <> ALL (sample) AS of_initdb
-    FROM pg_file_settings, lines WHERE sourcefile <> :'side' || '/postgresql.auto.conf' ORDER BY 1, 2, seqno DESC
+    FROM pg_file_settings, lines WHERE sourcefile NOT IN (:'side' || '/postgresql.auto.conf', :'work' || '/postgresql.conf')
+    ORDER BY 1, 2, seqno DESC
 )
 SELECT CASE WHEN name = ANY (:'own') THEN 'own' WHEN stack.setting <> image.setting THEN 'overridden' ELSE 'used' END,
     name, '=', '''' || replace(replace(replace(replace(image.setting, :'side', :'data'), '\', '\\'), E'\n', '\n'), '''', '''''') || ''''
