@@ -293,7 +293,7 @@ class TableComparison:
     def _locked(self, group: Sequence[TableName]) -> Iterator[None]:
         """Block writes and schema changes of these tables, and verify that their definitions are unchanged."""
         if self._locker is None or self._locker.closed:
-            self._locker = self._opened(self._primary, self._admin, "locking")
+            self._locker = self._opened(self._primary, self._admin, "check/locking")
         try:
             self._locker.execute(keeping(group))
             require_unchanged(group, listed(self._locker, group))
@@ -404,7 +404,7 @@ class TableComparison:
         link = self._links.get(node)
         if link is None or link.closed:
             try:
-                link = self._links[node] = self._opened(node, self._reader, "pinned")
+                link = self._links[node] = self._opened(node, self._reader, "check/pinned")
             except psycopg.Error as error:
                 self._lost[node] = f"{self._reader.user} cannot connect (haop up creates it): {describe(error)}"
                 raise
