@@ -3,7 +3,7 @@
 A feature is a package. The core imports these of its modules, if they exist, and only when it needs them:
 
 - `config.py`, with `SIDECARS`: its tables of `haop.toml` and their services (`haop.model.config.sidecar.Sidecar`).
-- `feature.py`, with `FEATURE`: what it adds to commands (`haop.cluster.feature.Feature`).
+- `feature.py`, with `FEATURE`: its hooks into commands (`haop.cluster.feature.Feature`).
 - `watcher.py`, with `settings()`: what it adds to the watcher of each host.
 """
 

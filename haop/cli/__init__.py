@@ -1,1 +1,1 @@
-"""The command line. A command parses, calls one operation, prints."""
+"""The command line: each command parses arguments, calls one operation and prints the result. Begin with `app.py`."""

@@ -49,11 +49,10 @@ Examples:
 """
 
 
-class Boundary(TyperGroup):
+class ErrorHandlingGroup(TyperGroup):
     """Turns `HaopError` into a message and an exit code. Any other error is a bug and shows its traceback."""
 
     def invoke(self, ctx: Any) -> Any:
-        """Run the command."""
         try:
             return super().invoke(ctx)
         except (HaopError, OSError) as error:
@@ -66,7 +65,7 @@ class Boundary(TyperGroup):
 
 
 app = typer.Typer(
-    cls=Boundary,
+    cls=ErrorHandlingGroup,
     epilog=EPILOG,
     no_args_is_help=True,
     rich_markup_mode=None,
@@ -75,8 +74,8 @@ app = typer.Typer(
 )
 
 
-def _version(wanted: bool) -> None:
-    if wanted:
+def _version(requested: bool) -> None:
+    if requested:
         typer.echo(f"haop {__version__}")
         raise typer.Exit
 
@@ -113,7 +112,7 @@ app.add_typer(salvage.app, name="salvage")
 
 def main() -> None:
     """The entry point of the command `haop`."""
-    # Modules are no garbage: looking through them while they are imported, and at the end, is a fifth of a command.
+    # Garbage collection that scans the modules, during imports and at exit, would take a fifth of a command's time.
     gc.set_threshold(50_000)
     atexit.register(gc.freeze)
     terminal.escape_unencodable()

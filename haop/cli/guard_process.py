@@ -20,7 +20,7 @@ from haop.system import priority, privileges
 
 
 def watch(cluster: Cluster) -> None:
-    """Run the guard until a signal ends it; an action in progress is completed first.
+    """Run the guard until a signal stops it; an action in progress is completed first.
 
     Raises:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.
@@ -30,19 +30,18 @@ def watch(cluster: Cluster) -> None:
     logging.basicConfig(format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     logging.getLogger("haop.guard").setLevel(logging.INFO)
     stop = threading.Event()
-    with priority.raised() as (got, lateness), process.hold_lock(cluster.project, got) as post:
-        gc.freeze()  # no collection in the middle of a failover has to look at all modules
+    with priority.raised() as (granted, lateness), process.hold_lock(cluster.project, granted) as lock:
+        gc.freeze()  # so that a garbage collection during a failover does not scan all modules
         signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         handlers = [signal.signal(number, lambda *_: stop.set()) for number in signals]
         try:
-            Guard(cluster, post, lateness.seconds).run(stop)
+            Guard(cluster, lock, lateness.seconds).run(stop)
         finally:
             for number, handler in zip(signals, handlers, strict=True):
                 signal.signal(number, handler)
 
 
 def main(folder: Path) -> None:
-    """The entry point of the process."""
     terminal.clear_libpq_environment()
     try:
         privileges.become_owner(folder, (folder / project.CONFIG).resolve())

@@ -1,4 +1,7 @@
-"""Metrics and messages, beside the guard: `python -P -m haop.cli.monitoring_process DIR`. It ends with its input."""
+"""The guard's child process for metrics and notifications: `python -P -m haop.cli.monitoring_process DIR`.
+
+It exits when its standard input is closed.
+"""
 
 import logging
 import sys
@@ -14,30 +17,29 @@ from haop.monitoring import notifications, server
 from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
-_AGAIN_SECONDS = 30.0
+_RETRY_SECONDS = 30.0
 
 
 def main(folder: Path) -> None:
-    """The entry point of the process."""
     logging.basicConfig(format="%(message)s")
     cluster = Cluster.of(project.load(folder))
-    for work in (server.serve, notifications.notify, notifications.beat):
-        threading.Thread(target=_must, args=(work, cluster), daemon=True).start()
+    for worker in (server.serve, notifications.notify, notifications.beat):
+        threading.Thread(target=_run_forever, args=(worker, cluster), daemon=True).start()
     sys.stdin.buffer.read()
 
 
-def _must(work: Callable[[Cluster], None], cluster: Cluster) -> None:
-    """After an error of one the others go on, and it begins again."""
+def _run_forever(worker: Callable[[Cluster], None], cluster: Cluster) -> None:
+    """Restart this worker after an error; the other workers keep running."""
     while True:
         try:
-            work(cluster)
+            worker(cluster)
         except (HaopError, OSError) as error:
             _LOG.error("%s", error)
-        except Exception:  # noqa: BLE001 - whatever it was
+        except Exception:  # noqa: BLE001 - the worker is restarted after any error
             _LOG.exception("an internal error")
         else:
             return
-        time.sleep(scaled(_AGAIN_SECONDS))
+        time.sleep(scaled(_RETRY_SECONDS))
 
 
 if __name__ == "__main__":

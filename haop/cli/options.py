@@ -1,6 +1,7 @@
-"""Options that several commands share."""
+"""What commands share: options, opening the project, confirmations, and the repair after an interrupted command."""
 
 import os
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
@@ -17,11 +18,8 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print only JSON on sta
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the plan, change nothing.")]
 
-if TYPE_CHECKING:
-    from haop.cluster import Cluster
 
-
-def node_names(ctx: typer.Context, incomplete: str) -> list[str]:
+def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
     """Node names for shell completion; none if no project can be read."""
     from haop import project
 
@@ -35,12 +33,12 @@ def node_names(ctx: typer.Context, incomplete: str) -> list[str]:
 def node_argument(description: str, *, optional: bool = False) -> ArgumentInfo:
     """An argument that is a node's name, with shell completion."""
     metavar = "[NODE]" if optional else "NODE"
-    return cast("ArgumentInfo", typer.Argument(metavar=metavar, help=description, autocompletion=node_names))
+    return cast("ArgumentInfo", typer.Argument(metavar=metavar, help=description, autocompletion=_complete_node))
 
 
 def node_option(description: str) -> OptionInfo:
     """An option that takes a node's name, with shell completion."""
-    return cast("OptionInfo", typer.Option(metavar="NODE", help=description, autocompletion=node_names))
+    return cast("OptionInfo", typer.Option(metavar="NODE", help=description, autocompletion=_complete_node))
 
 
 ToOption = Annotated[str | None, node_option("Standby to promote; default: the most advanced.")]
@@ -50,8 +48,8 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     """The cluster of the project that contains the working folder.
 
     Args:
-        ctx: of the command.
-        changing: the command, if it changes the cluster: it then holds the cluster's lock until it ends.
+        ctx: the command's context.
+        changing: the command, if it changes the cluster: it then holds the cluster's lock until it exits.
         guarded: the guard stays active while the command runs; otherwise it is idle.
 
     Raises:
@@ -80,7 +78,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False) -> "Project":
     """The project that contains the working folder. Root switches to the project's owner, and prints that it does.
 
     Args:
-        ctx: of the command.
+        ctx: the command's context.
         as_root: the command stays root, because it changes the machine; the project is read with its owner's rights.
 
     Raises:
@@ -107,7 +105,7 @@ def become_owner(folder: Path, *more: Path) -> None:
     """
     from haop.system import privileges
 
-    folder = next(parent for parent in (folder, *folder.parents) if os.path.exists(parent))  # noqa: PTH110 - however long
+    folder = next(parent for parent in (folder, *folder.parents) if os.path.exists(parent))  # noqa: PTH110 - any length
     if owner := privileges.become_owner(folder, *more):
         from haop.cli.output.console import ERR
 
@@ -131,13 +129,11 @@ def folder(ctx: typer.Context) -> Path:
 
 
 def confirm_name(question: str, name: str) -> None:
-    """Ask the operator to type a name, before a change that does harm.
+    """Ask the operator to type a name, before a destructive change.
 
     Raises:
-        Refused: it was another one, or there is no terminal.
+        Refused: the typed name differs, or there is no terminal.
     """
-    import sys
-
     if not sys.stdin.isatty():
         raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint="to confirm: --yes")
     typed = typer.prompt(f"{question}\nTo continue, type {name}", default="", show_default=False, err=True).strip()
@@ -146,13 +142,11 @@ def confirm_name(question: str, name: str) -> None:
 
 
 def confirm(question: str, *, assume: bool) -> None:
-    """Ask the operator before a change that can do harm.
+    """Ask the operator before a potentially destructive change.
 
     Raises:
         Refused: the answer was no, or there is no terminal.
     """
-    import sys
-
     if assume:
         return
     if not sys.stdin.isatty():
@@ -162,26 +156,22 @@ def confirm(question: str, *, assume: bool) -> None:
 
 
 def confirm_in_person(question: str) -> None:
-    """Ask what only a person can know, so that no option answers it.
+    """Ask for a confirmation that needs the operator's own knowledge; no option, not even --yes, skips it.
 
     Raises:
         Refused: the answer was no, or there is no terminal.
     """
-    import sys
-
     if not sys.stdin.isatty():
         raise Refused(question, hint="repeat it in a terminal: this needs a person's answer")
     confirm(question, assume=False)
 
 
 def ask(cluster: "Cluster") -> None:
-    """Before `up`, which repairs the cluster in any case: ask first, if there is a terminal.
+    """Ask before `haop up` repairs an interrupted command; without a terminal, the repair runs unasked.
 
     Raises:
         Refused: the answer was no.
     """
-    import sys
-
     from haop.project import intent
 
     if (record := intent.read(cluster.project)) and sys.stdin.isatty():
@@ -189,13 +179,11 @@ def ask(cluster: "Cluster") -> None:
 
 
 def heal_first(cluster: "Cluster", *, assume: bool) -> None:
-    """Before a command that needs a healthy cluster: repair what was interrupted, after asking.
+    """Repair an interrupted command, after confirmation; for commands that need a healthy cluster.
 
     Raises:
         Refused: the answer was no, or there is no terminal.
     """
-    import sys
-
     from haop.project import intent
 
     if not (record := intent.read(cluster.project)):
@@ -225,9 +213,7 @@ def run(cluster: "Cluster") -> str:
 
 
 def remind(cluster: "Cluster") -> None:
-    """Print what is still interrupted, with -q too: the operator must not leave a broken cluster unknowingly."""
-    import typer
-
+    """Warn of an unrepaired interruption, with -q too: the operator must not leave a broken cluster unknowingly."""
     from haop.project import intent
 
     if record := intent.read(cluster.project):

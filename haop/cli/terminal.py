@@ -15,7 +15,7 @@ from haop.model.text import escape_controls
 if TYPE_CHECKING:
     import typer
 
-# Hints for errors of the disk, which are not bugs of haop.
+# Hints for file system errors, which are not bugs in haop.
 _DISK_HINTS = {
     errno.ENOSPC: "make room on the disk, then run the command again: it continues where it stopped",
     errno.EDQUOT: "make room within the quota, then run the command again: it continues where it stopped",
@@ -30,7 +30,7 @@ _TERMINALS = tuple(stream for stream in (0, 1, 2) if os.isatty(stream))
 
 
 def set_verbosity(ctx: "typer.Context", *, quiet: bool, verbose: bool) -> None:
-    """For the length of a command: print only results and errors, or log every action as well."""
+    """For the duration of a command: print only results and errors, or log every action as well."""
     if quiet:
         from haop.cli.output.console import ERR
 
@@ -60,19 +60,10 @@ def clear_libpq_environment() -> None:
 
 
 def handle_signals() -> None:
-    """End on SIGTERM and on a closed terminal as on Ctrl-C: connections are closed, faults of a drill are undone."""
+    """Handle SIGTERM and SIGHUP like Ctrl-C: connections are closed, and the faults of a drill are undone."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # nohup ignores SIGHUP on purpose
             signal.signal(number, _interrupt)
-
-
-def _interrupt(number: int, _frame: Any) -> None:
-    # Once: a shell, or systemd, sends both, and the second must not interrupt the cleanup.
-    for each in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, _ignore)
-    if number == signal.SIGHUP:  # the cleanup may still print, and the terminal is gone
-        _discard_output()
-    raise KeyboardInterrupt
 
 
 def report_error(error: HaopError | OSError) -> int | None:
@@ -89,6 +80,15 @@ def report_error(error: HaopError | OSError) -> int | None:
     # Without rich: an error must be printed when nothing else works.
     sys.stderr.write(f"error: {_indent(message)}\n" + (f"hint:  {_indent(hint)}\n" if hint else ""))
     return code
+
+
+def _interrupt(number: int, _frame: Any) -> None:
+    # Only once: a shell or systemd may send both signals, and the second must not interrupt the cleanup.
+    for each in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, _ignore)
+    if number == signal.SIGHUP:  # the cleanup may still print, and the terminal is gone
+        _discard_output()
+    raise KeyboardInterrupt
 
 
 def _indent(text: str) -> str:
@@ -116,7 +116,7 @@ def _discard_output() -> None:
 
 
 def _ignore(_number: int, _frame: Any) -> None:
-    """The process is already ending. Unlike SIG_IGN, a handler is not inherited by the programs that clean up."""
+    """The process is already exiting. Unlike SIG_IGN, a handler is not inherited by the programs that clean up."""
 
 
 def _replace_unencodable(error: UnicodeError) -> tuple[str, int]:

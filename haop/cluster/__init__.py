@@ -1,4 +1,7 @@
-"""A project with its runtime and its replication engine."""
+"""`Cluster`, which every operation works on, and the checks that span runtime and engine.
+
+Begin with `Cluster.of` in this file; `feature.py` has the hooks for features.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -20,7 +23,7 @@ from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, Secrets
 from haop.runtimes.base import Runtime
 
-Maker: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
+EngineFactory: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,22 +79,23 @@ class Cluster:
         spec = self.project.spec
         if not spec.sidecars:
             return nodes
-        authority = self.project.tls / "ca.crt"
-        own_network = spec.deployment.has_service_network
+        ca_file = self.project.tls / "ca.crt"
+        service_network = spec.deployment.has_service_network
         surroundings = Surroundings(
             cluster=spec.name,
             nodes=tuple(node.name for node in spec.nodes),
             database=spec.database,
             owner=spec.owner,
             places=tuple(
-                Endpoint(node.name, 5432) if own_network else self.runtime.endpoint(node.name) for node in spec.nodes
+                Endpoint(node.name, 5432) if service_network else self.runtime.endpoint(node.name)
+                for node in spec.nodes
             ),
-            apart=own_network,
+            apart=service_network,
             image=node_image(spec),
             max_connections=max_connections(spec.parameters),
             beside=spec.sidecars,
             secrets=self.secrets.values,
-            authority=authority.read_text(encoding="utf-8") if authority.exists() else "",
+            authority=ca_file.read_text(encoding="utf-8") if ca_file.exists() else "",
             require_tls=spec.require_tls,
             certify=partial(_certificate, self.project.tls),
         )
@@ -106,11 +110,11 @@ class Cluster:
 
     def stack(self) -> dict[str, str]:
         """The rendered files of `stack/`, for the current `haop.toml`."""
-        own = self.runtime.render(self.services)
+        runtime_files = self.runtime.render(self.services)
         common = dict(self._common())
         if not self.deployment.has_guard:
             del common["node.sh"]  # the engine starts its servers
-        return {**common, **own}
+        return {**common, **runtime_files}
 
     def _common(self) -> Mapping[str, str]:
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
@@ -118,18 +122,18 @@ class Cluster:
         return rendering.stack(self.project.spec, self.places(), self.runtime.networks)
 
     def places(self) -> Mapping[str, Endpoint]:
-        """The address of each node for the other nodes; also of a cluster that they are filled from."""
+        """The address at which other nodes reach each node, and the source cluster of a move."""
         return self.engine.places()
 
     def may_be_primary(self, name: str) -> bool:
         """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
-        if not self.deployment.has_guard:  # only a majority knows who would be next
+        if not self.deployment.has_guard:  # Patroni's election decides the next primary
             return (primary := self.engine.observe().primary) is not None and primary.name == name
         return self.engine.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
 
     @property
     def guarded(self) -> bool:
-        """Whether a guard is to watch it: haop.toml enables the guard, and the engine does not promote by itself."""
+        """Whether a guard should run: haop.toml enables the guard, and the engine does not promote by itself."""
         return self.project.spec.guard.enabled and self.engine.keeper is not None
 
     def require_node(self, name: str) -> str:
@@ -171,4 +175,4 @@ def _patroni(project: Project, secrets: Secrets, runtime: Runtime, accounts: Acc
     return PatroniEngine(project, secrets, runtime, accounts)
 
 
-ENGINES: dict[str, Maker] = {"streaming": StreamingEngine, "patroni": _patroni}
+ENGINES: dict[str, EngineFactory] = {"streaming": StreamingEngine, "patroni": _patroni}

@@ -6,31 +6,26 @@ from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
-from haop.postgres.connection import BoundedConnection, Unanswered, connected
+from haop.postgres.connection import Unanswered, connected
 from haop.postgres.roles import READER
 
-# Findings that mean an outage for the application; and all errors of this module.
+# Findings that mean an outage for the application; all finding codes of this module.
 LOCKED_OUT = frozenset({"application-refused", "application-read-only"})
 CODES = LOCKED_OUT | {"role-hindered"}
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """From connections to the primary, also with the application's role. None is a reason for a failover."""
+    """Findings from test connections to the primary, also as the application's role. None justifies a failover."""
     if primary := status.primary:
-        yield from _application(cluster, primary.name)
-        yield from _roles(cluster, primary.name)
+        yield from _application_findings(cluster, primary.name)
+        yield from _role_findings(cluster, primary.name)
 
 
-def free(cluster: Cluster, link: BoundedConnection) -> tuple[str, ...]:
-    """Remove limits from haop's roles; limits on the application's role stay: an operator may have set them."""
-    return roles.free(link, cluster.secrets.replication_user, _own(cluster))
-
-
-def _own(cluster: Cluster) -> tuple[str, ...]:
+def _haop_roles(cluster: Cluster) -> tuple[str, ...]:
     return "postgres", cluster.secrets.rewind_user, cluster.secrets.monitor_user, READER
 
 
-def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
+def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     spec = cluster.project.spec
     try:
         read_only = roles.is_read_only(cluster.runtime.endpoint(primary), cluster.accounts.application)
@@ -51,12 +46,12 @@ def _application(cluster: Cluster, primary: str) -> Iterator[Finding]:
         )
 
 
-def _roles(cluster: Cluster, primary: str) -> Iterator[Finding]:
+def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     try:
-        with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as link:
-            limited = roles.hindrances(link, cluster.secrets.replication_user, _own(cluster))
+        with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as connection:
+            limited = roles.hindrances(connection, cluster.secrets.replication_user, _haop_roles(cluster))
     except Unanswered:
-        return  # it answered a moment ago: the next observation reports it
+        return  # the primary answered a moment ago: the next observation reports it
     for each in limited:
         yield Finding(
             code="role-hindered",

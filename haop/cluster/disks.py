@@ -17,22 +17,22 @@ from haop.postgres.connection import DISK_FULL
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.clock import SYSTEM_CLOCK
 
-_MESSAGE = "No space left on device"
+_ENOSPC_TEXT = "No space left on device"
 
 
 def place(cluster: Cluster, node: str) -> PlaceSeen | Gap:
-    """What is known of it; in a container, only while that runs."""
+    """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
     if isinstance(cluster.runtime, LocalRuntime):
-        return _folder(cluster, node, cluster.runtime)
+        return _inspect_local(cluster, node, cluster.runtime)
     from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
     try:
         return examination.place(cluster.runtime.containers(node), node)
-    except HaopError as problem:
-        return Gap(f"{node}: {problem.message}")
+    except HaopError as error:
+        return Gap(f"{node}: {error.message}")
 
 
-def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:
+def _inspect_local(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:
     data = cluster.project.state / "local" / node / "data"
     try:
         with runtime.run_as.files():
@@ -40,8 +40,8 @@ def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | G
         owned = status.st_uid == runtime.run_as.uid
     except FileNotFoundError:
         return Gap(f"{node} has no data yet")
-    except (HaopError, OSError) as problem:
-        return Gap(f"{node}: {problem}")
+    except (HaopError, OSError) as error:
+        return Gap(f"{node}: {error}")
     block = disk.f_frsize
     return PlaceSeen(
         filesystem=str(status.st_dev),
@@ -53,7 +53,7 @@ def _folder(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | G
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Servers that answer, but cannot write. That of a primary names no node, so that a switchover stays possible."""
+    """Findings about running servers with a full disk. A primary's names no node, so that it blocks no switchover."""
     nodes = [*status.reachable]
     with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
         full = [*pool.map(lambda node: examine.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
@@ -69,17 +69,17 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 
 @contextmanager
-def reported(cluster: Cluster) -> Iterator[None]:
-    """If the logs of the nodes show that a full disk caused an error, the error says so."""
+def explain_disk_full(cluster: Cluster) -> Iterator[None]:
+    """Add the cause and a hint to an error, if its message or the logs of the nodes show a full disk."""
     since = SYSTEM_CLOCK.now()
     try:
         yield
     except HaopError as error:
-        is_named = _MESSAGE in error.message
-        if not is_named and not _was_full(cluster, since):
+        is_explicit = _ENOSPC_TEXT in error.message
+        if not is_explicit and not _was_full(cluster, since):
             raise
         error.hint = "make room on the disk, then run haop up again: it continues where it stopped"
-        error.message = error.message if is_named else f"{_MESSAGE}: {error.message}"
+        error.message = error.message if is_explicit else f"{_ENOSPC_TEXT}: {error.message}"
         raise
 
 
@@ -88,4 +88,4 @@ def _was_full(cluster: Cluster, since: datetime) -> bool:
     lines = cluster.runtime.logs(names, follow=False, since=since)
     # Errors of client sessions do not count, except a panic. Programs other than the server log no SQLSTATE.
     lines = (line for line in lines if line.client is None or line.level == "panic")
-    return any(line.code == DISK_FULL or _MESSAGE in line.message for line in lines)
+    return any(line.code == DISK_FULL or _ENOSPC_TEXT in line.message for line in lines)

@@ -18,10 +18,10 @@ class Feature:
         """Raise `Refused` if the feature could not start. Changes nothing."""
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        """Called by `haop up` once the containers exist; `orphans` are the services that left `haop.toml`."""
+        """Called by `haop up` once the containers exist; `orphans` are the services removed from `haop.toml`."""
 
     def clean_up(self, cluster: Cluster) -> None:
-        """Remove what an interrupted command left; `haop up` has repaired the cluster."""
+        """Remove the leftovers of an interrupted command; `haop up` has repaired the cluster."""
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""

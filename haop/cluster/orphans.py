@@ -20,12 +20,11 @@ def find(cluster: Cluster) -> Sequence[str]:
     """The names of the orphans.
 
     Raises:
-        Refused: one of them has the primary's data. Without it, the other nodes would be promoted beside it, or have no
-            primary.
+        Refused: an orphan has the primary's data. Without it, the cluster would get a second primary, or have none.
     """
     orphans = cluster.runtime.orphans()
     nodes = [name for name in orphans if name not in features.sidecar_names()]
-    if not cluster.deployment.has_guard:  # one that is stopped has no leader's key for long
+    if not cluster.deployment.has_guard:  # a stopped node soon loses Patroni's leader key
         nodes = [name for name in nodes if cluster.runtime.state(name).state is not State.STOPPED]
     if primary := next((name for name in nodes if _is_primary(cluster, name)), None):
         raise Refused(f"{primary} is the primary, but is not in haop.toml", hint=_hint(primary))
@@ -42,40 +41,14 @@ def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
     return tuple(f"remove {name}, which is not in haop.toml: {_deleted(cluster, name)}" for name in names)
 
 
-def _deleted(cluster: Cluster, name: str) -> str:
-    if (service := name.partition("@")[0]) in features.sidecar_names():
-        return (
-            "deletes its container and its data"
-            if service in features.sidecars_with_data()
-            else "deletes its container"
-        )
-    loss = "; it was primary: writes that only it has are lost" if _was_primary(cluster, name) else ""
-    return f"deletes the node, its data and its slot{loss}"
-
-
 def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
-    """Stop them and delete their data, and the slots of nodes, which would retain WAL."""
+    """Stop the orphans, delete their data, and drop their slots, which would retain WAL."""
     for name in names:
         with progress.step(f"remove {name}"):
             cluster.runtime.stop(name)
             if name not in features.sidecar_names():
                 _drop_slots(cluster, name)
             cluster.runtime.remove(name)
-
-
-def _drop_slots(cluster: Cluster, name: str) -> None:
-    observed = cluster.engine.observe()
-    if not observed.primary:
-        raise NoPrimary(f"{name} was stopped, but not removed: there is no primary", hint="see what to do: haop status")
-    for node in observed.reachable:
-        with connected(node.endpoint, cluster.accounts.admin) as link:
-            wait_until(
-                partial(replication.drop_slot, link, slot_of(name)),
-                deadline=30,
-                pause=0.02,
-                waiting_for=f"{node.name} to release the slot of {name}",
-                hint="haop up --prune",
-            )
 
 
 def findings(names: Sequence[str]) -> tuple[Finding, ...]:
@@ -92,6 +65,32 @@ def findings(names: Sequence[str]) -> tuple[Finding, ...]:
     )
 
 
+def _deleted(cluster: Cluster, name: str) -> str:
+    if (service := name.partition("@")[0]) in features.sidecar_names():
+        return (
+            "deletes its container and its data"
+            if service in features.sidecars_with_data()
+            else "deletes its container"
+        )
+    loss = "; it was primary: writes that only it has are lost" if _was_primary(cluster, name) else ""
+    return f"deletes the node, its data and its slot{loss}"
+
+
+def _drop_slots(cluster: Cluster, name: str) -> None:
+    observed = cluster.engine.observe()
+    if not observed.primary:
+        raise NoPrimary(f"{name} was stopped, but not removed: there is no primary", hint="see what to do: haop status")
+    for node in observed.reachable:
+        with connected(node.endpoint, cluster.accounts.admin) as connection:
+            wait_until(
+                partial(replication.drop_slot, connection, slot_of(name)),
+                deadline=30,
+                pause=0.02,
+                waiting_for=f"{node.name} to release the slot of {name}",
+                hint="haop up --prune",
+            )
+
+
 def _was_primary(cluster: Cluster, name: str) -> bool:
     try:
         return cluster.engine.role_on_disk(name) is Role.PRIMARY
@@ -100,7 +99,7 @@ def _was_primary(cluster: Cluster, name: str) -> bool:
 
 
 def _is_primary(cluster: Cluster, name: str) -> bool:
-    """Whether it is primary, or would start as one; not a fenced former primary."""
+    """Whether the node is primary, or would start as one; false for a fenced former primary."""
     try:
         return cluster.may_be_primary(name)
     except HaopError:  # a volume without a container: stack/ no longer has the service that could read it

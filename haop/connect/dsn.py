@@ -1,4 +1,4 @@
-"""`haop dsn`: where an application connects to, by each route."""
+"""`haop dsn`: the addresses that an application connects to, for each route."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -11,10 +11,10 @@ from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.service import Endpoint
 from haop.pooler.config import PORT, READS, Pooler, poolers
 
-__all__ = ["ROUTES", "elsewhere", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
+__all__ = ["ROUTES", "for_remote_client", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
 
-# Where stack/compose.yaml mounts the certificate of the cluster's authority for the application.
-_MOUNTED = "/run/secrets/ca.crt"
+# Where stack/compose.yaml mounts the cluster's CA certificate for the application.
+_MOUNTED_CA = "/run/secrets/ca.crt"
 
 
 def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
@@ -26,15 +26,15 @@ def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) 
     spec, runtime = cluster.project.spec, cluster.runtime
     if network and not spec.deployment.has_service_network:
         raise Refused(f"the {spec.runtime} runtime has no network of its own", hint="use --from host")
-    authority = cluster.project.tls / "ca.crt"
-    ca = _MOUNTED if network else str(authority)
+    ca_file = cluster.project.tls / "ca.crt"
+    ca = _MOUNTED_CA if network else str(ca_file)
     return Target(
         hosts=tuple(Endpoint(node.name, 5432) if network else runtime.endpoint(node.name) for node in spec.nodes),
         database=spec.database,
         user=spec.owner,
         password=cluster.secrets.database_password if show_password else None,
         read=read,
-        ca=ca if authority.exists() or runtime.tls else None,
+        ca=ca if ca_file.exists() or runtime.tls else None,
     )
 
 
@@ -42,7 +42,7 @@ def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_passwo
     """The address of the endpoint, which leads to the primary; for reads, another address leads to a standby.
 
     Raises:
-        Refused: the cluster has none there.
+        Refused: the cluster has no endpoint that is reachable from there.
     """
     direct = target(cluster, read=read, network=network, show_password=show_password)
     return replace(
@@ -57,42 +57,42 @@ def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password
     """The address of PgBouncer, which leads to the primary; for reads, another name leads to a standby.
 
     Raises:
-        Refused: the cluster has none, or the application's role is the superuser.
+        Refused: the cluster has no pooler, or the application's role is the superuser.
     """
     spec, direct = cluster.project.spec, target(cluster, read=False, network=network, show_password=show_password)
     if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
         raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
     if spec.owner == cluster.accounts.admin.user:
         raise Refused(f"{spec.owner} cannot use the pooler: it is a superuser", hint="use --route endpoint")
-    place = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
+    address = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
     return replace(
         direct,
-        hosts=(place,),
+        hosts=(address,),
         database=f"{spec.database}{READS if read else ''}",
         route="pooler",
         connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
     )
 
 
-def elsewhere(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
-    """The same for another machine, which is to have the authority's certificate at that path; and the certificate.
+def for_remote_client(cluster: Cluster, to: Target, path: str) -> tuple[Target, str]:
+    """The target for a client on another machine, with the CA certificate at `path`; and that certificate.
 
     Raises:
         Refused: the path is not absolute, or there is no certificate.
     """
-    spec, authority = cluster.project.spec, cluster.project.tls / "ca.crt"
+    spec, ca_file = cluster.project.spec, cluster.project.tls / "ca.crt"
     if not path.startswith("/") or path.endswith("/"):
         raise Refused(f"--script: expected the absolute path of a file, not {path!r}", hint="--script /etc/shop/ca.crt")
-    if not authority.exists():
+    if not ca_file.exists():
         raise Refused("this cluster has no certificate", hint="haop up; if its servers have no TLS, omit --script")
     hosts = to.hosts
     if to.route == "endpoint" and spec.hosts and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
         hosts = (Endpoint(spec.hosts.machines[0].address, hosts[0].port),)
-    return replace(to, hosts=hosts, ca=path), authority.read_text(encoding="utf-8")
+    return replace(to, hosts=hosts, ca=path), ca_file.read_text(encoding="utf-8")
 
 
 def offered(cluster: Cluster) -> Iterator[Target]:
-    """What `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
+    """The targets that `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
     spec = cluster.project.spec
     if spec.endpoint and (config.is_published(spec) or spec.deployment.has_service_network):
         yield through_endpoint(cluster, read=False, network=not config.is_published(spec), show_password=False)

@@ -1,4 +1,4 @@
-"""Connection strings, each as one driver reads it. Pure.
+"""Connection strings in the format of each driver. Pure.
 
 Drivers differ in what they do with a parameter that they do not know: some ignore it, some refuse it, and some send it
 to the server, which refuses it. So each format has only what its driver knows. Without a password it works if the
@@ -29,14 +29,14 @@ _PLACEHOLDER = "<password>"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """What an application connects to."""
+    """The hosts, database and credentials of a connection string."""
 
     hosts: tuple[Endpoint, ...]
     database: str
     user: str
     password: str | None = field(repr=False)  # None: not shown
     read: bool
-    ca: str | None  # the path of the authority's certificate for the application; None: no TLS
+    ca: str | None  # the path of the CA certificate for the application; None: no TLS
     route: Route = "direct"
     connect_seconds: int = CONNECT_SECONDS
 
@@ -47,7 +47,7 @@ class Target:
 
     @property
     def pooled(self) -> bool:
-        """Whether PgBouncer answers."""
+        """Whether the connection goes through PgBouncer."""
         return self.route == "pooler"
 
     @property
@@ -58,7 +58,7 @@ class Target:
         return "prefer-standby" if self.read else "read-write"
 
     @property
-    def places(self) -> str:
+    def addresses(self) -> str:
         """All hosts with their ports, as in a URI."""
         return ",".join(map(str, self.hosts))
 
@@ -81,11 +81,11 @@ class Target:
         return {"target_session_attrs": self.session, "connect_timeout": self.connect_seconds, **self.tls()}
 
     def libpq_parameters(self) -> Parameters:
-        """The same, with those that only libpq has."""
+        """`parameters()`, plus the parameters that only libpq has."""
         return {**self.parameters(), **authentication.asked(self.ca, pooled=self.pooled), **_KEEPALIVE}
 
 
-def libpq(to: Target) -> str:
+def libpq(target: Target) -> str:
     """A URI for psql, pg_dump, psycopg and everything else that uses libpq (its documentation, 34.1.1.3).
 
     The endpoint limits its own wait and ends sessions with a former primary, so its URI only verifies the server.
@@ -93,62 +93,70 @@ def libpq(to: Target) -> str:
     >>> libpq(_EXAMPLE)
     'postgresql://shop@db1:1,db2:2/shop?target_session_attrs=read-write&connect_timeout=3&require_auth=scram-sha-256&keepalives_idle=5&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000'
     """
-    if to.route == "endpoint":
-        return _uri(to, to.tls() or authentication.asked(None))
-    return _uri(to, to.libpq_parameters())
+    if target.route == "endpoint":
+        return _uri(target, target.tls() or authentication.asked(None))
+    return _uri(target, target.libpq_parameters())
 
 
-def go(to: Target) -> str:
+def go(target: Target) -> str:
     """A URI for pgx, alone or with database/sql. It sends unknown parameters to the server, which would refuse them."""
-    return _uri(to, to.parameters())
+    return _uri(target, target.parameters())
 
 
-def go_pq(to: Target) -> str:
+def go_pq(target: Target) -> str:
     """A URI for lib/pq, which requires TLS by default.
 
     With `binary_parameters` it prepares and executes in one round trip, so a pooler cannot separate the two.
     """
-    _require_one_host(to, "lib/pq")
-    pooled = {"binary_parameters": "yes"} if to.pooled else {}
-    return _uri(to, {"connect_timeout": to.connect_seconds, **(to.tls() or {"sslmode": "disable"}), **pooled})
-
-
-def asyncpg(to: Target) -> str:
-    """A URI for asyncpg 0.28 or newer; its time limit is an argument of `connect`."""
-    return _uri(to, {**({"target_session_attrs": to.session} if to.direct else {}), **to.tls()})
-
-
-def node(to: Target) -> str:
-    """A URI for postgres.js 4. With `read-write` it would accept a standby, and it refuses `any`."""
-    role = {"target_session_attrs": "prefer-standby" if to.read else "primary"} if to.direct else {}
-    pooled = {"prepare": "false"} if to.pooled else {}
+    _require_one_host(target, "lib/pq")
+    pooled = {"binary_parameters": "yes"} if target.pooled else {}
     return _uri(
-        to, {**role, "connect_timeout": to.connect_seconds, **authentication.asked(to.ca, pooled=to.pooled), **pooled}
+        target, {"connect_timeout": target.connect_seconds, **(target.tls() or {"sslmode": "disable"}), **pooled}
     )
 
 
-def node_postgres(to: Target) -> str:
+def asyncpg(target: Target) -> str:
+    """A URI for asyncpg 0.28 or newer; its time limit is an argument of `connect`."""
+    return _uri(target, {**({"target_session_attrs": target.session} if target.direct else {}), **target.tls()})
+
+
+def node(target: Target) -> str:
+    """A URI for postgres.js 4. With `read-write` it would accept a standby, and it refuses `any`."""
+    role = {"target_session_attrs": "prefer-standby" if target.read else "primary"} if target.direct else {}
+    pooled = {"prepare": "false"} if target.pooled else {}
+    return _uri(
+        target,
+        {
+            **role,
+            "connect_timeout": target.connect_seconds,
+            **authentication.asked(target.ca, pooled=target.pooled),
+            **pooled,
+        },
+    )
+
+
+def node_postgres(target: Target) -> str:
     """A URI for node-postgres and the libraries that use it, such as knex."""
-    _require_one_host(to, "node-postgres")
-    return _uri(to, to.tls())
+    _require_one_host(target, "node-postgres")
+    return _uri(target, target.tls())
 
 
-def prisma(to: Target) -> str:
+def prisma(target: Target) -> str:
     """A URL for both of Prisma's drivers: node-postgres, and the engine in Rust (migrations; the client before 7).
 
-    Each ignores the parameters of the other. The engine calls the authority `sslcert`, and ignores `verify-full`, too:
+    Each ignores the parameters of the other. The engine takes the CA file as `sslcert`, and ignores `verify-full`, too:
     it keeps the first `sslmode`, and node-postgres takes the last.
     """
-    _require_one_host(to, "Prisma")
-    engine: Parameters = {"connect_timeout": to.connect_seconds}
-    engine |= {"pgbouncer": "true"} if to.pooled else {}
-    if not to.ca:
-        return _uri(to, engine)
-    engine |= {"sslmode": "require", "sslaccept": "strict", "sslcert": to.ca}
-    return f"{_uri(to, engine)}&{_query(to.tls())}"
+    _require_one_host(target, "Prisma")
+    engine: Parameters = {"connect_timeout": target.connect_seconds}
+    engine |= {"pgbouncer": "true"} if target.pooled else {}
+    if not target.ca:
+        return _uri(target, engine)
+    engine |= {"sslmode": "require", "sslaccept": "strict", "sslcert": target.ca}
+    return f"{_uri(target, engine)}&{_query(target.tls())}"
 
 
-def rails(to: Target) -> str:
+def rails(target: Target) -> str:
     """An entry of `config/database.yml`: Rails cannot read several hosts from a URL.
 
     Active Record drops the parameters that its libpq does not know. Its migrations take an advisory lock of the
@@ -156,19 +164,19 @@ def rails(to: Target) -> str:
     """
     settings: Parameters = {
         "adapter": "postgresql",
-        "host": to.host_list,
-        "port": to.port_list,
-        "database": to.database,
-        "username": to.user,
-        **({} if to.password is None else {"password": to.password}),
-        **to.libpq_parameters(),
+        "host": target.host_list,
+        "port": target.port_list,
+        "database": target.database,
+        "username": target.user,
+        **({} if target.password is None else {"password": target.password}),
+        **target.libpq_parameters(),
     }
     lines = [f"{key}: {_quote_yaml(value) if isinstance(value, str) else value}" for key, value in settings.items()]
-    lines += ["prepared_statements: false", "advisory_locks: false"] if to.pooled else []
+    lines += ["prepared_statements: false", "advisory_locks: false"] if target.pooled else []
     return "\n  ".join(("production:", *lines))
 
 
-def pdo(to: Target) -> str:
+def pdo(target: Target) -> str:
     """A data source name for PHP's PDO.
 
     It has no `connect_timeout`, which PDO overrides, and no `require_auth`, which libpq 15 refuses.
@@ -177,12 +185,12 @@ def pdo(to: Target) -> str:
         Refused: a value has a semicolon, which PDO replaces by a space, also between quotes.
     """
     parameters: Parameters = {
-        "host": to.host_list,
-        "port": to.port_list,
-        "dbname": to.database,
-        "user": to.user,
-        **({} if to.password is None else {"password": to.password}),
-        **to.libpq_parameters(),
+        "host": target.host_list,
+        "port": target.port_list,
+        "dbname": target.database,
+        "user": target.user,
+        **({} if target.password is None else {"password": target.password}),
+        **target.libpq_parameters(),
     }
     texts = {key: str(value) for key, value in parameters.items() if key not in {"connect_timeout", "require_auth"}}
     if key := next((key for key, text in texts.items() if ";" in text), None):
@@ -191,80 +199,80 @@ def pdo(to: Target) -> str:
     return "pgsql:" + ";".join(f"{key}={_quote_libpq(text)}" for key, text in texts.items())
 
 
-def sqlalchemy(to: Target) -> str:
+def sqlalchemy(target: Target) -> str:
     """A URL for SQLAlchemy 2 with psycopg 3, with one parameter for each host (its dialect, "fallback hosts")."""
-    hosts = "&".join(f"host={host}" for host in to.hosts)
-    rest = _query(to.libpq_parameters())
-    return f"postgresql+psycopg://{_login(to)}@/{to.database}?{hosts}&{rest}"
+    hosts = "&".join(f"host={host}" for host in target.hosts)
+    rest = _query(target.libpq_parameters())
+    return f"postgresql+psycopg://{_login(target)}@/{target.database}?{hosts}&{rest}"
 
 
-def django(to: Target) -> str:
+def django(target: Target) -> str:
     """`DATABASES` for a settings module; the password comes from the environment unless it is shown."""
-    has_password = to.password is not None
+    has_password = target.password is not None
     settings = {
         "ENGINE": "django.db.backends.postgresql",
-        "NAME": to.database,
-        "USER": to.user,
-        "PASSWORD": to.password if has_password else _PLACEHOLDER,
-        "HOST": to.host_list,
-        "PORT": to.port_list,
-        "OPTIONS": to.libpq_parameters(),
+        "NAME": target.database,
+        "USER": target.user,
+        "PASSWORD": target.password if has_password else _PLACEHOLDER,
+        "HOST": target.host_list,
+        "PORT": target.port_list,
+        "OPTIONS": target.libpq_parameters(),
     }
     text = f"DATABASES = {json.dumps({'default': settings}, indent=4, ensure_ascii=False)}"
-    if to.pooled:  # such a cursor outlives its transaction
+    if target.pooled:  # such a cursor outlives its transaction
         text += '\nDATABASES["default"]["DISABLE_SERVER_SIDE_CURSORS"] = True'
     if has_password:
         return text
     return "import os\n\n" + text.replace(f'"{_PLACEHOLDER}"', 'os.environ["DATABASE_PASSWORD"]')
 
 
-def jdbc(to: Target) -> str:
+def jdbc(target: Target) -> str:
     """A URL for pgJDBC 42.2 or newer. By default it remembers the role of each node for 10 s."""
-    parameters: Parameters = {"user": to.user}
-    if to.password is not None:
-        parameters["password"] = to.password
+    parameters: Parameters = {"user": target.user}
+    if target.password is not None:
+        parameters["password"] = target.password
     parameters |= {
-        "targetServerType": "any" if not to.direct else "preferSecondary" if to.read else "primary",
+        "targetServerType": "any" if not target.direct else "preferSecondary" if target.read else "primary",
         "hostRecheckSeconds": 2,
-        "connectTimeout": to.connect_seconds,
+        "connectTimeout": target.connect_seconds,
         "tcpKeepAlive": "true",
     }
-    parameters |= to.tls()
-    parameters |= {"prepareThreshold": 0} if to.pooled else {}
-    return f"jdbc:postgresql://{to.places}/{quote(to.database, safe='')}?{_query(parameters)}"
+    parameters |= target.tls()
+    parameters |= {"prepareThreshold": 0} if target.pooled else {}
+    return f"jdbc:postgresql://{target.addresses}/{quote(target.database, safe='')}?{_query(parameters)}"
 
 
-def npgsql(to: Target) -> str:
+def npgsql(target: Target) -> str:
     """A connection string for Npgsql 6 or newer.
 
     Before Npgsql 10, NpgsqlDataSourceBuilder needs the session attributes separately:
     `BuildMultiHost().WithTargetSessionAttributes(...)`.
     """
-    parameters = {"Host": to.places, "Database": to.database, "Username": to.user}
-    parameters |= {} if to.password is None else {"Password": to.password}
+    parameters = {"Host": target.addresses, "Database": target.database, "Username": target.user}
+    parameters |= {} if target.password is None else {"Password": target.password}
     parameters |= {
-        "Target Session Attributes": to.session,
+        "Target Session Attributes": target.session,
         "Host Recheck Seconds": "2",
-        "Timeout": str(to.connect_seconds),
+        "Timeout": str(target.connect_seconds),
         "Tcp Keepalive": "true",
         "Tcp Keepalive Time": str(_KEEPALIVE["keepalives_idle"]),
         "Tcp Keepalive Interval": str(_KEEPALIVE["keepalives_interval"]),
     }
-    parameters |= {"SSL Mode": "VerifyFull", "Root Certificate": to.ca} if to.ca else {}
+    parameters |= {"SSL Mode": "VerifyFull", "Root Certificate": target.ca} if target.ca else {}
     return ";".join(f"{key}={_quote_net(value)}" for key, value in parameters.items())
 
 
-def env(to: Target) -> str:
+def env(target: Target) -> str:
     """Environment variables for libpq, one per line, in shell syntax."""
     variables = {
-        "PGHOST": to.host_list,
-        "PGPORT": to.port_list,
-        "PGDATABASE": to.database,
-        "PGUSER": to.user,
-        **({} if to.password is None else {"PGPASSWORD": to.password}),
-        "PGTARGETSESSIONATTRS": to.session,
-        "PGCONNECT_TIMEOUT": str(to.connect_seconds),
-        **authentication.variables(to.ca, pooled=to.pooled),
+        "PGHOST": target.host_list,
+        "PGPORT": target.port_list,
+        "PGDATABASE": target.database,
+        "PGUSER": target.user,
+        **({} if target.password is None else {"PGPASSWORD": target.password}),
+        "PGTARGETSESSIONATTRS": target.session,
+        "PGCONNECT_TIMEOUT": str(target.connect_seconds),
+        **authentication.variables(target.ca, pooled=target.pooled),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
 
@@ -285,19 +293,19 @@ FORMATS: Mapping[str, Callable[[Target], str]] = {
     "pdo": pdo,
     "go-pq": go_pq,
 }
-# What turns prepared statements off where the connection string cannot. The two versions of pgx refuse each other's.
-UNPREPARED = {
+# How to disable prepared statements where the connection string cannot. Each version of pgx rejects the other's option.
+DISABLE_PREPARE = {
     "libpq": "psycopg's prepare_threshold=None",
     "env": "psycopg's prepare_threshold=None",
     "sqlalchemy": "psycopg's prepare_threshold=None",
     "asyncpg": "statement_cache_size=0",
-    "pdo": "PDO::PGSQL_ATTR_DISABLE_PREPARES",
+    "pdo": "PDO::PGSQL_ATTRDISABLE_PREPARES",
     "go": "default_query_exec_mode=exec (pgx 5) or prefer_simple_protocol=true (pgx 4)",
 }
 
 
 def script(text: str, path: str, certificate: str) -> str:
-    """A shell script that writes the authority's certificate to that path, then prints a connection string.
+    """A shell script that writes the CA certificate to `path`, then prints a connection string.
 
     `printf` is built into the shell, so a password appears in no command line.
     """
@@ -313,15 +321,15 @@ def script(text: str, path: str, certificate: str) -> str:
     )
 
 
-def remarks(to: Target, form: str) -> Iterator[str]:
-    """What the user of that format must know, and the string cannot say."""
-    if to.direct and form in {"libpq", "node"}:
+def remarks(target: Target, form: str) -> Iterator[str]:
+    """Caveats of that format which the connection string cannot express."""
+    if target.direct and form in {"libpq", "node"}:
         yield "node-postgres, Prisma and lib/pq cannot read a list of hosts: use --route endpoint and their --format"
-    if to.direct and form == "pdo":
-        yield f"set PDO::ATTR_TIMEOUT to {to.connect_seconds}: by default PDO waits 30 s for a node that hangs"
-    if to.pooled and form in UNPREPARED:
-        yield f"with PgBouncer older than 1.21, turn prepared statements off: {UNPREPARED[form]}"
-    if to.ca or form == "node":
+    if target.direct and form == "pdo":
+        yield f"set PDO::ATTR_TIMEOUT to {target.connect_seconds}: by default PDO waits 30 s for a node that hangs"
+    if target.pooled and form in DISABLE_PREPARE:
+        yield f"with PgBouncer older than 1.21, turn prepared statements off: {DISABLE_PREPARE[form]}"
+    if target.ca or form == "node":
         return
     # Another process can take the port of a stopped node, and ask for the password.
     if form in {"libpq", "django", "sqlalchemy", "env", "rails"}:
@@ -333,18 +341,18 @@ def remarks(to: Target, form: str) -> Iterator[str]:
         yield "without TLS, this driver sends its password to any process that takes the port of a stopped node"
 
 
-def _require_one_host(to: Target, driver: str) -> None:
-    if to.direct:
+def _require_one_host(target: Target, driver: str) -> None:
+    if target.direct:
         raise Refused(f"{driver} takes one host, so it cannot follow a failover by itself", hint="add --route endpoint")
 
 
-def _uri(to: Target, parameters: Mapping[str, str | int]) -> str:
-    address = f"postgresql://{_login(to)}@{to.places}/{quote(to.database, safe='')}"
+def _uri(target: Target, parameters: Mapping[str, str | int]) -> str:
+    address = f"postgresql://{_login(target)}@{target.addresses}/{quote(target.database, safe='')}"
     return f"{address}?{_query(parameters)}" if parameters else address
 
 
-def _login(to: Target) -> str:
-    return quote(to.user, safe="") + ("" if to.password is None else f":{quote(to.password, safe='')}")
+def _login(target: Target) -> str:
+    return quote(target.user, safe="") + ("" if target.password is None else f":{quote(target.password, safe='')}")
 
 
 def _query(parameters: Mapping[str, str | int]) -> str:
@@ -353,7 +361,7 @@ def _query(parameters: Mapping[str, str | int]) -> str:
 
 
 def _quote_yaml(value: str) -> str:
-    r"""A string of YAML. Rails passes the file through ERB first, which would run what follows "<%".
+    r"""A quoted YAML string. Rails passes the file through ERB first, which would run what follows "<%".
 
     >>> print(_quote_yaml('a"<%'))
     "a\u0022\u003c%"

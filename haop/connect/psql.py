@@ -18,14 +18,14 @@ from haop.system.programs import hand_over
 _CONNECT_SECONDS = "5"
 
 
-class Which(StrEnum):
-    """A node by its role."""
+class NodeRole(StrEnum):
+    """The role of the node to connect to."""
 
     PRIMARY = "primary"
     STANDBY = "standby"
 
 
-def choose(cluster: Cluster, which: Which) -> str:
+def choose(cluster: Cluster, role: NodeRole) -> str:
     """The primary, or the first standby that streams.
 
     Raises:
@@ -33,7 +33,7 @@ def choose(cluster: Cluster, which: Which) -> str:
         Refused: no standby is streaming.
     """
     status = cluster.engine.observe()
-    if which is Which.STANDBY:
+    if role is NodeRole.STANDBY:
         for node in status.standbys:
             if status.streams(node.name):
                 return node.name
@@ -50,7 +50,7 @@ def require_safe_public(cluster: Cluster, node: str) -> None:
     """Refuse to put `public` into the superuser's search_path if an ordinary role has overloads there.
 
     Although pg_catalog is searched first, a function whose argument types fit better wins, and would run with the
-    superuser's rights. Looks into every database: psql can connect to any of them.
+    superuser's rights. Checks every database: psql can connect to any of them.
 
     Raises:
         Refused: names the functions and operators.
@@ -79,7 +79,7 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
     runtime = cluster.runtime
     if program := runtime.psql():
         with _passfile(cluster, superuser=superuser) as path:
-            environment = {**os.environ, **_connection(cluster, node, superuser=superuser), "PGPASSFILE": path}
+            environment = {**os.environ, **_libpq_environment(cluster, node, superuser=superuser), "PGPASSFILE": path}
             return hand_over((str(program), *arguments), environment=environment)
     terminal = sys.stdin.isatty() and sys.stdout.isatty()
     if argv := runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal):
@@ -87,7 +87,7 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 
 
-def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, str]:
+def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, str]:
     """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
     public = cluster.project.spec.compatibility.psql_superuser
@@ -107,8 +107,8 @@ def _connection(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, st
 @contextmanager
 def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
     """A file with the owner's password, and the superuser's if needed; mode 0600, in memory if possible."""
-    places = (os.environ.get("XDG_RUNTIME_DIR"), "/dev/shm")  # noqa: S108 - the file's name is random, its mode 0600
-    folder = next((place for place in places if place and os.access(place, os.W_OK | os.X_OK)), None)
+    candidates = (os.environ.get("XDG_RUNTIME_DIR"), "/dev/shm")  # noqa: S108 - the file's name is random, its mode 0600
+    folder = next((path for path in candidates if path and os.access(path, os.W_OK | os.X_OK)), None)
     spec, secrets = cluster.project.spec, cluster.secrets
     accounts = {spec.owner: secrets.database_password}
     accounts |= {settings.SUPERUSER: secrets.postgres_password} if superuser else {}

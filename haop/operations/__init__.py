@@ -1,1 +1,1 @@
-"""The operations behind the commands, one module for each."""
+"""The operations behind the commands, one module for each. Begin with `up.py`."""

@@ -35,7 +35,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
     by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
     if not cluster.deployment.has_guard and (primary := cluster.engine.observe().primary):
-        # The engine keeps only the nodes of haop.toml from taking over, so the others stop before the primary.
+        # The engine prevents the promotion only of nodes in haop.toml, so orphans stop before the primary.
         by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
     if stop_features(cluster) or order:
@@ -52,10 +52,10 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
                 else:
                     runtime.stop(name)
         if volumes or cluster.deployment.in_containers:
-            with progress.step("delete the data" if volumes else "remove the containers") as tell:
+            with progress.step("delete the data" if volumes else "remove the containers") as set_detail:
                 for name in orphans if volumes else ():
                     runtime.remove(name)
-                runtime.down(volumes=volumes, say=say if volumes else tell)
+                runtime.down(volumes=volumes, say=say if volumes else set_detail)
         if volumes:
             moved.leave(cluster.project, None)
             moved.arrive(cluster.project, None)

@@ -25,22 +25,22 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
     """A manifest for CloudNativePG, whose new cluster copies this one. It has no secrets.
 
     Args:
-        cluster: is running.
+        cluster: a running cluster.
         physical: copy the data directory, instead of an import with pg_dump.
 
     Raises:
-        Refused: its servers can be reached from this machine alone.
-        NoPrimary: nobody can say how large it is.
+        Refused: the servers listen only on a loopback address.
+        NoPrimary: there is no primary to report the size of the data.
     """
     spec = cluster.project.spec
-    places = [cluster.runtime.endpoint(node.name) for node in spec.nodes]
-    if local := next((place for place in places if place.host.startswith("127.")), None):
+    endpoints = [cluster.runtime.endpoint(node.name) for node in spec.nodes]
+    if local := next((endpoint for endpoint in endpoints if endpoint.host.startswith("127.")), None):
         hint = "move it to hosts with addresses of their own: haop move; or move the data with pg_dump"
         raise Refused(f"Kubernetes cannot reach {local}", hint=hint)
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("the cluster has no primary", hint="haop status")
-    with connected(primary.endpoint, cluster.accounts.admin) as link:
-        data = replication.bytes_of_data(link)
+    with connected(primary.endpoint, cluster.accounts.admin) as connection:
+        data = replication.bytes_of_data(connection)
     given = dict(spec.parameters)
     libraries = given.pop(_LIBRARIES, "").split(",")
     fixed = sorted(filter(_FIXED.match, given))
@@ -58,9 +58,9 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
             "parameters": {key: value for key, value in given.items() if key not in fixed},
             "libraries": [name.strip() for name in libraries if name.strip()],
             "left_out": fixed,
-            "places": ", ".join(map(str, places)),
-            "hosts": ",".join(place.host for place in places),
-            "ports": ",".join(str(place.port) for place in places),
+            "places": ", ".join(map(str, endpoints)),
+            "hosts": ",".join(endpoint.host for endpoint in endpoints),
+            "ports": ",".join(str(endpoint.port) for endpoint in endpoints),
             "user": cluster.secrets.replication_user if physical else spec.owner,
             "key": "REPLICATION_PASSWORD" if physical else "DATABASE_PASSWORD",
         }

@@ -33,22 +33,22 @@ def execute(
     """Fail over. Returns what was done.
 
     Args:
-        cluster: has no primary that answers.
+        cluster: a cluster without a reachable primary.
         to: a standby; None: the most advanced.
         note: gets each event.
         accept_loss: whether acknowledged writes may be lost.
-        without: the hosts that a person has given up.
+        without: the unreachable hosts that the operator has agreed to abandon.
 
     Raises:
-        Refused: another host would have to be given up.
+        Refused: another host would have to be abandoned.
         HaopError: no standby was promoted; the message says whether the old primary is fenced.
     """
     orphans.find(cluster)
     with audited(cluster.project, "failover") as outcome:
-        move = cluster.engine.failover(to, accept_loss=accept_loss)
-        if more := sorted({*move.plan.without} - {*without}):
-            raise Refused(f"meanwhile {' and '.join(more)} does not answer either", hint="repeat the command")
-        done = move.run(UNSEEN, note)
+        operation = cluster.engine.failover(to, accept_loss=accept_loss)
+        if unconfirmed := sorted({*operation.plan.without} - {*without}):
+            raise Refused(f"meanwhile {' and '.join(unconfirmed)} does not answer either", hint="repeat the command")
+        done = operation.run(UNSEEN, note)
         outcome.detail = str(done)
         for feature in features():
             feature.after_failover(cluster, done)
@@ -59,14 +59,14 @@ def execute(
 
 def _await_standbys(cluster: Cluster, except_for: set[str], note: Note) -> None:
     """Wait until the other standbys stream from the new primary; only report those that do not."""
-    begun = SYSTEM_CLOCK.monotonic()
+    started = SYSTEM_CLOCK.monotonic()
     for name in [node.name for node in cluster.engine.observe().standbys if node.name not in except_for]:
-        seconds = max(1.0, begun + _FOLLOW_SECONDS - SYSTEM_CLOCK.monotonic())
+        seconds = max(1.0, started + _FOLLOW_SECONDS - SYSTEM_CLOCK.monotonic())
         try:
-            waits = cluster.engine.await_streaming(frozenset({name}), seconds).replay_hold(name)
+            replay_hold = cluster.engine.await_streaming(frozenset({name}), seconds).replay_hold(name)
         except HaopError as error:
             note(f"is not streaming: {error.message}", name)
         else:
-            note(f"is not streaming yet: {waits}" if waits else "is streaming", name)
-    with suppress(HaopError):  # the new primary may be alone: then it waits for no standby that is gone
+            note(f"is not streaming yet: {replay_hold}" if replay_hold else "is streaming", name)
+    with suppress(HaopError):  # a primary without standbys must stop waiting for the lost ones
         cluster.engine.await_streaming(frozenset(), _FOLLOW_SECONDS)

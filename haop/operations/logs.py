@@ -1,4 +1,4 @@
-"""`haop logs`: the logs of the nodes and haop's own events, by time."""
+"""`haop logs` and `haop events`: the logs of the nodes and the audit trail, ordered by time."""
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -24,15 +24,15 @@ def merged(
     names = [name if name in others else cluster.require_node(name) for name in nodes]
     names = names or [*(node.name for node in spec.nodes), *others]
     entries = cluster.runtime.logs(names, follow=follow, since=since)
-    own = iter(()) if nodes else _own(cluster.project, since)
+    event_lines = iter(()) if nodes else _events_as_log(cluster.project, since)
     # With `follow` there are no events: the command that causes them prints them.
-    lines: Iterator[LogLine] = heapq.merge(entries, own, key=lambda line: line.at) if not follow else entries
+    lines: Iterator[LogLine] = heapq.merge(entries, event_lines, key=lambda line: line.at) if not follow else entries
     floor = LEVELS.index(level) if level else 0
     return (line for line in lines if LEVELS.index(line.level) >= floor and not (level and line.level == "log"))
 
 
-def folded(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
-    """Each entry with the number of equal ones that follow each other: clients that retry fill a log with one."""
+def collapse_repeats(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
+    """Each entry with its number of consecutive repeats: clients that retry fill a log with the same entry."""
     for _, equal in groupby(lines, lambda line: (line.node, line.level, line.client, line.message)):
         yield next(equal), 1 + sum(1 for _ in equal)  # noqa: B031 - the first, then those after it
 
@@ -50,9 +50,9 @@ def events(
         project: the project.
         since: omit older events.
         last: only that many, the newest ones.
-        warn: is told which events are missing.
+        warn: called with a message if some events cannot be read.
     """
-    more = _endings(project)
+    more = _exit_events(project)
     try:
         more += audit.of_others(project)
     except ConnectionFailed:
@@ -65,31 +65,31 @@ def events(
     return reversed(selected)
 
 
-def _at(event: Event) -> datetime:
-    return event.at
-
-
-def _endings(project: Project) -> list[Event]:
-    try:
-        runtime = Cluster.of(project).runtime
-        endings = runtime.endings()
-    except HaopError:  # without Docker or .env, the audit trail is still readable
-        return []
-    return [
-        Event(at=e.at, actor="docker", action="container", node=e.service, outcome="exited", detail=e.how)
-        for e in endings
-    ]
-
-
-def _own(project: Project, since: datetime | None) -> Iterator[LogLine]:
-    return (
-        LogLine(event.at, "haop", "log" if event.outcome == "done" else "error", sentence(event))
-        for event in events(project, since=since)
-    )
-
-
-def sentence(event: Event) -> str:
+def format_event(event: Event) -> str:
     """An event in one line."""
     parts = [event.actor, event.action, event.node or "", event.outcome]
     duration = "" if event.duration_seconds is None else f" in {event.duration_seconds:.1f} s"
     return " ".join(part for part in parts if part) + duration + (f": {event.detail}" if event.detail else "")
+
+
+def _at(event: Event) -> datetime:
+    return event.at
+
+
+def _exit_events(project: Project) -> list[Event]:
+    try:
+        runtime = Cluster.of(project).runtime
+        exits = runtime.endings()
+    except HaopError:  # without Docker or .env, the audit trail is still readable
+        return []
+    return [
+        Event(at=e.at, actor="docker", action="container", node=e.service, outcome="exited", detail=e.how)
+        for e in exits
+    ]
+
+
+def _events_as_log(project: Project, since: datetime | None) -> Iterator[LogLine]:
+    return (
+        LogLine(event.at, "haop", "log" if event.outcome == "done" else "error", format_event(event))
+        for event in events(project, since=since)
+    )

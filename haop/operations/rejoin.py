@@ -47,7 +47,7 @@ def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | Non
         cluster: the cluster.
         node: its name.
         progress: reports each step.
-        seed: puts a copy beside the data of the node, which then need not clone the primary; returns remarks.
+        seed: restores a backup next to the node's data directory, to replace the clone; returns remarks.
 
     Raises:
         HaopError: the clone failed, and the node has its old data again; or it does not stream after the clone.

@@ -1,4 +1,7 @@
-"""`haop render`: write stack/ from the current haop.toml. Files that were edited by hand are never overwritten."""
+"""`haop render`: write stack/ from the current haop.toml. Files that were edited by hand are never overwritten.
+
+Also records the programs that haop.toml names, so that `haop up` can report a changed one before it runs it.
+"""
 
 import difflib
 import hashlib
@@ -17,7 +20,7 @@ from haop.system.clock import SYSTEM_CLOCK
 
 _MANIFEST = "rendered.json"
 
-_RECORD = "programs.json"
+_PROGRAMS_FILE = "programs.json"
 _DUMP_BYTES = 2**24  # larger files are dumps: compared by size and time only, because reading them takes long
 # PostgreSQL settings that name a program or a library.
 _PROGRAM_SETTINGS = (
@@ -82,11 +85,11 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
         )
     if changes.stale:
         for folder in sorted(
-            {project.stack / above for name in changes.diffs for above in PurePosixPath(name).parents}
+            {project.stack / parent for name in changes.diffs for parent in PurePosixPath(name).parents}
         ):
             if not folder.exists():
                 folder.mkdir()
-                folder.chmod(0o755)  # whatever the umask is: the services' users read them
+                folder.chmod(0o755)  # regardless of the umask: the services' users read them
         for name in changes.diffs:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
             state_file.replace(project.stack / name, files[name], mode=mode, durable=False)  # it can be rendered again
@@ -121,6 +124,28 @@ def summary(names: Collection[str]) -> str:
     )
 
 
+def changes(project: Project) -> tuple[str, ...]:
+    """The programs that have changed since the last `haop up`, a line for each; none if there was no `haop up`."""
+    try:
+        record = json.loads((project.state / _PROGRAMS_FILE).read_text(encoding="utf-8"))
+        before, by, at = dict(record["programs"]), str(record["by"]), str(record["at"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return ()
+    now = dict(_programs(project))
+    differing = [key for key in (before | now) if before.get(key) != now.get(key)]
+    return tuple(
+        f"{key} is {now.get(key, 'not set')}; it was {before.get(key, 'not set')} at the last haop up ({by}, {at})"
+        for key in differing
+    )
+
+
+def remember_programs(project: Project) -> None:
+    """Record the current programs, for the next call of `changes`."""
+    at = SYSTEM_CLOCK.now().astimezone().strftime("%Y-%m-%d %H:%M")
+    record = {"by": actor(), "at": at, "programs": dict(_programs(project))}
+    state_file.write(project.state / _PROGRAMS_FILE, json.dumps(record), durable=False)
+
+
 def _manifest(project: Project) -> dict[str, str]:
     try:
         return dict(json.loads((project.state / _MANIFEST).read_text(encoding="utf-8")))
@@ -137,28 +162,6 @@ def _read(path: Path) -> str | None:
 
 def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
-
-
-def changes(project: Project) -> tuple[str, ...]:
-    """The programs that have changed since the last `haop up`, a line for each; none if there was no `haop up`."""
-    try:
-        record = json.loads((project.state / _RECORD).read_text(encoding="utf-8"))
-        before, by, at = dict(record["programs"]), str(record["by"]), str(record["at"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return ()
-    now = dict(_programs(project))
-    differing = [key for key in (before | now) if before.get(key) != now.get(key)]
-    return tuple(
-        f"{key} is {now.get(key, 'not set')}; it was {before.get(key, 'not set')} at the last haop up ({by}, {at})"
-        for key in differing
-    )
-
-
-def remember_programs(project: Project) -> None:
-    """Record the current programs, for the next call of `changes`."""
-    at = SYSTEM_CLOCK.now().astimezone().strftime("%Y-%m-%d %H:%M")
-    record = {"by": actor(), "at": at, "programs": dict(_programs(project))}
-    state_file.write(project.state / _RECORD, json.dumps(record), durable=False)
 
 
 def _programs(project: Project) -> Iterator[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""List and delete the WAL in `.haop/salvage/`, which rewinds and rebuilds discarded. It is never deleted by itself."""
+"""List and delete the WAL in `.haop/salvage/`, which rewinds and rebuilds discarded. haop never prunes it."""
 
 import json
 import re
@@ -18,7 +18,7 @@ LIMIT = 2**30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kept:
+class DiscardedWal:
     """One folder; values that its `meta.json` lacks are None."""
 
     name: str
@@ -32,39 +32,39 @@ class Kept:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A kept file of WAL."""
+    """A WAL segment file in one of the folders."""
 
-    name: str  # with its folder's
+    name: str  # FOLDER/FILE
     node: str
     begins: int  # position of its first byte
     ends: int
     kept_at: datetime
 
 
-def listed(project: Project) -> tuple[Kept, ...]:
+def list_folders(project: Project) -> tuple[DiscardedWal, ...]:
     """All folders, oldest first."""
-    folders = (path for path in _home(project).glob("[!.]*") if path.is_dir() and not path.is_symlink())
-    return tuple(sorted(map(_kept, folders), key=lambda kept: (kept.kept_at, kept.name)))
+    folders = (path for path in _root(project).glob("[!.]*") if path.is_dir() and not path.is_symlink())
+    return tuple(sorted(map(_read_folder, folders), key=lambda kept: (kept.kept_at, kept.name)))
 
 
 def segments(project: Project, since: datetime) -> tuple[Segment, ...]:
-    """The files with WAL that was discarded since a moment, oldest first."""
-    recent = (kept for kept in listed(project) if kept.kept_at >= since.replace(microsecond=0))
+    """The WAL segments that were discarded at or after `since`, oldest first."""
+    recent = (kept for kept in list_folders(project) if kept.kept_at >= since.replace(microsecond=0))
     return tuple(segment for kept in recent if kept.node for segment in _segments(project, kept, kept.node))
 
 
 def size(project: Project) -> int:
     """The total size in bytes, remains of interrupted commands included."""
-    return _bytes(_home(project))
+    return _bytes(_root(project))
 
 
-def chosen(project: Project, names: Collection[str]) -> tuple[Kept, ...]:
+def select_folders(project: Project, names: Collection[str]) -> tuple[DiscardedWal, ...]:
     """The folders with these names.
 
     Raises:
         Refused: there is no folder with one of the names.
     """
-    folders = {kept.name: kept for kept in listed(project)}
+    folders = {kept.name: kept for kept in list_folders(project)}
     for name in names:
         if name not in folders:
             hint = "haop salvage list" + nearest(name, folders)
@@ -72,23 +72,23 @@ def chosen(project: Project, names: Collection[str]) -> tuple[Kept, ...]:
     return tuple(folders[name] for name in dict.fromkeys(names))
 
 
-def remove(project: Project, kept: Sequence[Kept]) -> None:
-    """Delete them permanently, and the remains of an interrupted removal."""
+def remove(project: Project, kept: Sequence[DiscardedWal]) -> None:
+    """Delete these folders permanently, and the remains of an interrupted removal."""
     with audited(project, "salvage remove") as outcome:
         for each in kept:
-            (_home(project) / each.name).rename(_home(project) / f".removing-{each.name}")
-        for path in _home(project).glob(".removing-*"):
+            (_root(project) / each.name).rename(_root(project) / f".removing-{each.name}")
+        for path in _root(project).glob(".removing-*"):
             shutil.rmtree(path)
         outcome.detail = "; ".join(f"{each.name}, {each.bytes} bytes" for each in kept)
 
 
-def _kept(folder: Path) -> Kept:
+def _read_folder(folder: Path) -> DiscardedWal:
     try:
         meta = json.loads((folder / "meta.json").read_text(encoding="utf-8"))
         at = datetime.strptime(meta["kept_at"], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except (OSError, ValueError, TypeError, KeyError):
         meta, at = {}, datetime.fromtimestamp(folder.stat().st_mtime, UTC)
-    return Kept(
+    return DiscardedWal(
         name=folder.name,
         node=meta.get("node"),
         timeline=meta.get("timeline"),
@@ -99,8 +99,8 @@ def _kept(folder: Path) -> Kept:
     )
 
 
-def _segments(project: Project, kept: Kept, node: str) -> Iterator[Segment]:
-    for path in sorted((_home(project) / kept.name).iterdir()):
+def _segments(project: Project, kept: DiscardedWal, node: str) -> Iterator[Segment]:
+    for path in sorted((_root(project) / kept.name).iterdir()):
         if re.fullmatch("[0-9A-F]{24}", path.name) and (size := path.lstat().st_size):
             begins = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * size
             yield Segment(f"{kept.name}/{path.name}", node, begins, begins + size, kept.kept_at)
@@ -110,5 +110,5 @@ def _bytes(folder: Path) -> int:
     return sum(path.lstat().st_size for path in folder.rglob("*") if path.is_file() and not path.is_symlink())
 
 
-def _home(project: Project) -> Path:
+def _root(project: Project) -> Path:
     return project.state / SALVAGE

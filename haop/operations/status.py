@@ -28,22 +28,31 @@ class Assessment:
 
 def observe(cluster: Cluster) -> Assessment:
     """Query all nodes at once, and assess the result."""
-    return judged(cluster, cluster.engine.observe())
+    return _assess(cluster, cluster.engine.observe())
 
 
-def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
-    """Assess a status that was already observed."""
+def disturbance(cluster: Cluster, assessment: Assessment) -> Finding | None:
+    """The first finding that blocks a switchover; None if there is none.
+
+    Only replication problems block it, not others such as missing checksums or an application that is down.
+    """
+    nodes = {node.name for node in cluster.project.spec.nodes}
+    problems = (f for f in assessment.findings if f.severity is Severity.ERROR or f.severity is Severity.WARNING)
+    return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)
+
+
+def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
     spec = cluster.project.spec
     addons = {name: cluster.runtime.state(name) for name in spec.sidecars}
     findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, addons))
-    if begun := intent.read(cluster.project):
+    if record := intent.read(cluster.project):
         findings += (
             Finding(
                 code="interrupted",
                 severity=Severity.WARNING,
-                node=begun.node,
-                message=f"interrupted: {begun.summary}",
-                hint=f"repair the cluster: {begun.remedy}",
+                node=record.node,
+                message=f"interrupted: {record.summary}",
+                hint=f"repair the cluster: {record.remedy}",
             ),
         )
     findings += (*cluster.engine.findings(status), *access.findings(cluster, status), *disks.findings(cluster, status))
@@ -52,13 +61,3 @@ def judged(cluster: Cluster, status: ClusterStatus) -> Assessment:
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), addons)
-
-
-def disturbance(cluster: Cluster, assessment: Assessment) -> Finding | None:
-    """The first finding that forbids to move the primary; None if there is none.
-
-    Only replication problems do, not others such as missing checksums or an application that is down.
-    """
-    nodes = {node.name for node in cluster.project.spec.nodes}
-    problems = (f for f in assessment.findings if f.severity is Severity.ERROR or f.severity is Severity.WARNING)
-    return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)

@@ -29,10 +29,10 @@ def execute(
 ) -> tuple[str, ...]:
     """Switch over, and make the old primary a standby. Returns a sentence for each standby that is not streaming yet.
 
-    Clients of a pooler wait meanwhile. With `force`, transactions that last longer than that allows are ended.
+    Clients of a pooler wait meanwhile. With `force`, transactions that outlast its pause_timeout are terminated.
 
     Raises:
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
-    with planned_stop(cluster, note, force=force) as tell:
-        return cluster.engine.switchover(chosen.new).run(progress, tell)
+    with planned_stop(cluster, note, force=force) as wrapped_note:
+        return cluster.engine.switchover(chosen.new).run(progress, wrapped_note)

@@ -38,7 +38,7 @@ def up(
     Args:
         cluster: the cluster.
         progress: reports each step.
-        consent: called before a running service is restarted or removed; what it refuses becomes a finding.
+        consent: called before a running service is restarted or removed; a refused restart becomes a finding.
         prune: whether to remove the nodes and services that are no longer in `haop.toml`.
         accept_loss: over hosts, whether to start although a node that cannot be read may have later data.
 
@@ -50,14 +50,14 @@ def up(
     engine = cluster.engine
     rearrangement = engine.rearrangement()
     moves = rearrangement.plan if rearrangement else ()
-    left = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
-    removals = orphans.removal_plan(cluster, left) if prune else ()
+    orphan_names = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
+    removals = orphans.removal_plan(cluster, orphan_names) if prune else ()
     if (moves or removals) and not consent((*moves, *removals)):
         keep = "; to keep these nodes: haop up without --prune" if removals else ""
         raise Refused("not confirmed", hint=f"to confirm: --yes{keep}")
     if problem := lost({node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}):
         raise Refused(problem[0], hint=problem[1])
-    _end_intruders(cluster)
+    _kill_intruders(cluster)
     _complete_restore(cluster)
     for feature in features():
         feature.before_up(cluster)
@@ -69,17 +69,17 @@ def up(
     render.write(cluster.project, cluster.stack())
     outdated = cluster.runtime.create(services, progress.step)
     for feature in features():
-        feature.before_start(cluster, left)
-    with audited(cluster.project, "up") as outcome, disks.reported(cluster):
+        feature.before_start(cluster, orphan_names)
+    with audited(cluster.project, "up") as outcome, disks.explain_disk_full(cluster):
         outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
         if intent.read(cluster.project):
             with progress.step("clean up after the interrupted command"):
                 for feature in features():
                     feature.clean_up(cluster)
                 intent.clear(cluster.project)
-        if prune and left:
-            orphans.remove(cluster, left, progress)
-            outcome.detail += f"; removed {', '.join(left)}"
+        if prune and orphan_names:
+            orphans.remove(cluster, orphan_names, progress)
+            outcome.detail += f"; removed {', '.join(orphan_names)}"
         engine.record_hosts(forget_silent=prune)
         for feature in features():
             feature.after_up(cluster, progress)
@@ -87,32 +87,32 @@ def up(
         if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         # These leave the health, and with it the exit code, as it is.
-        warnings = orphans.findings(() if prune else left)
+        warnings = orphans.findings(() if prune else orphan_names)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 
 
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
-    """Once more if a node has ended meanwhile: a command that was killed may have told it to stop just before."""
-    running = [node.name for node in cluster.project.spec.nodes if _is(cluster, node.name, State.RUNNING)]
-    once = partial(cluster.engine.converge, accept_loss=accept_loss)
+    """Converge; retry once if a node stopped meanwhile: a killed command may have just signalled it to stop."""
+    running = [node.name for node in cluster.project.spec.nodes if _has_state(cluster, node.name, State.RUNNING)]
+    converge = partial(cluster.engine.converge, accept_loss=accept_loss)
     try:
-        done = once(services, progress)
+        done = converge(services, progress)
     except HaopError:
-        if not any(_is(cluster, name, State.STOPPED) for name in running):
+        if not any(_has_state(cluster, name, State.STOPPED) for name in running):
             raise
     else:
-        if not any(_is(cluster, name, State.STOPPED) for name in running):
+        if not any(_has_state(cluster, name, State.STOPPED) for name in running):
             return done
-    return once(services, progress)
+    return converge(services, progress)
 
 
-def _is(cluster: Cluster, node: str, state: State) -> bool:
+def _has_state(cluster: Cluster, node: str, state: State) -> bool:
     found = cluster.runtime.state(node)
     return found.state is state and not found.needs_rebuild
 
 
-def _end_intruders(cluster: Cluster) -> None:
+def _kill_intruders(cluster: Cluster) -> None:
     """Kill servers that run on the data of fenced nodes, before anything else: they may use a node's port."""
     runtime, nodes = cluster.runtime, [node.name for node in cluster.project.spec.nodes]
     if runtime.data and any(runtime.state(name).intruder for name in nodes):
@@ -126,22 +126,22 @@ def _end_intruders(cluster: Cluster) -> None:
 
 
 def _complete_restore(cluster: Cluster) -> None:
-    """Stop a primary whose data a restore was to replace when haop was killed; its next start replaces them."""
+    """Stop a primary whose restore was interrupted when haop was killed; its next start swaps in the restored data."""
     runtime = cluster.runtime
     if runtime.data:
         for node in cluster.project.spec.nodes:
-            if runtime.data.replacing(node.name) and _is(cluster, node.name, State.RUNNING):
+            if runtime.data.replacing(node.name) and _has_state(cluster, node.name, State.RUNNING):
                 runtime.stop(node.name)
 
 
 def _restart_outdated(
     cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Callable[[Sequence[str]], bool]
 ) -> status.Assessment:
-    """Restart what needs it, if `consent` allows that; else return a finding."""
-    beside = cluster.project.spec.sidecars
-    if unnoticed := [name for name in outdated if name in beside and not beside[name].serves]:
-        restarts.sidecars(cluster, unnoticed, progress)
-        outdated = [name for name in outdated if name not in unnoticed]
+    """Restart the outdated services, if `consent` allows it; otherwise add a finding to the assessment."""
+    specs = cluster.project.spec.sidecars
+    if without_clients := [name for name in outdated if name in specs and not specs[name].serves]:
+        restarts.sidecars(cluster, without_clients, progress)
+        outdated = [name for name in outdated if name not in without_clients]
     changes = cluster.engine.pending(outdated)
     if not changes:
         return status.observe(cluster)
@@ -153,8 +153,8 @@ def _restart_outdated(
         restarts.rolling(cluster, progress, outdated, only=changes.waiting)
     if sidecars := [name for name in outdated if name not in nodes]:
         restarts.sidecars(cluster, sidecars, progress)
-    if left := cluster.engine.pending():
-        raise Degraded(f"still needs a restart: {'; '.join(left.summary())}", hint="haop restart --rolling")
+    if remaining := cluster.engine.pending():
+        raise Degraded(f"still needs a restart: {'; '.join(remaining.summary())}", hint="haop restart --rolling")
     return status.observe(cluster)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.connect.dsn import ROUTES
-from haop.connect.formats import UNPREPARED
+from haop.connect.formats import DISABLE_PREPARE
 from haop.project import certificates, load
 from tests import support
 from tests.conftest import MAJORS, Haop, require
@@ -53,7 +53,7 @@ def start(stack: ExitStack, haop: Haop, cluster: Cluster, *options: str) -> Clie
     """Start a client of each driver on each route, with the setting that `haop dsn` names for the pooler."""
     return {
         (driver, route): stack.enter_context(
-            client(driver, address, label=route, unprepared=route == "pooler" and driver.form in UNPREPARED)
+            client(driver, address, label=route, unprepared=route == "pooler" and driver.form in DISABLE_PREPARE)
         )
         for driver in DRIVERS
         for route in ROUTES
@@ -71,7 +71,7 @@ def table(reads_from_standby: dict[tuple[Driver, str], bool]) -> str:
     def cell(driver: Driver, route: str) -> str:
         if (driver, route) not in reads_from_standby:
             return "no"
-        setting = " (1)" if route == "pooler" and driver.form in UNPREPARED else ""
+        setting = " (1)" if route == "pooler" and driver.form in DISABLE_PREPARE else ""
         return ("yes" if reads_from_standby[driver, route] else "yes (2)") + setting
 
     rows = [("driver", "`--format`", "`--route` to use", *ROUTES), ("---",) * (3 + len(ROUTES))]

@@ -1,1 +1,1 @@
-"""The commands: each parses its arguments, calls one operation, and prints the result."""
+"""The commands: each parses its arguments, calls one operation, and prints the result. Begin with `cluster.py`."""

@@ -17,7 +17,6 @@ _UNDO = "to undo it, with all data written since: haop adopt --undo"
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(adopt)
 
 
@@ -74,31 +73,31 @@ def adopt(
     from haop.model.finding import Severity
 
     become_owner((folder(ctx) / (directory or "")).resolve())
-    given = planning.read(passfile) if passfile else ()
-    wishes = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=given)
-    where, plan = planning.plan(container, folder(ctx), directory, wishes)
+    passwords = planning.read(passfile) if passfile else ()
+    options = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=passwords)
+    root, plan = planning.plan(container, folder(ctx), directory, options)
     if not as_json:
-        for line in _described(plan) if isinstance(plan, Adoption) else _resumed(plan):
+        for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):
             OUT.print(line, soft_wrap=True)
     finished = not isinstance(plan, Adoption) and operation.is_complete(plan)
     if not (dry_run or finished):
         edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
-        question = f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {where}?"
+        question = f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {root}?"
         if not isinstance(plan, Adoption) and plan.done and plan.override:
             question = f"haop's lines are missing in {plan.override.file}. Write them again?"
         confirm(question, assume=yes)
-        assessment = operation.execute(where, plan, Steps(), given)
+        assessment = operation.execute(root, plan, Steps(), passwords)
         for finding in assessment.findings:
             if finding.severity is not Severity.INFO:
                 warn(finding.message, finding.hint)
         finished = True
-        start = "" if plan.override else f"cd {quote(str(where))} && "
+        start = "" if plan.override else f"cd {quote(str(root))} && "
         ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)
     if as_json:
-        print_json(_document(where, plan, done=finished))
+        print_json(_document(root, plan, done=finished))
 
 
-def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop import project
     from haop.adoption import undo
     from haop.cli.output.console import ERR, OUT, Steps, print_json
@@ -108,37 +107,41 @@ def _undo(ctx: typer.Context, word: str | None, *, dry_run: bool, yes: bool, as_
     except Refused as error:
         raise Refused(f"nothing to undo: no adopted cluster in {folder(ctx).resolve()}") from error
     cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
-    begun, where, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
-    if word and word not in {begun.container, begun.taken.volume, begun.override and begun.override.service}:
-        raise Refused(f"the cluster in {where} was adopted from {begun.container}, not from {word}")
-    start = f"start {begun.container}"
-    if begun.override:
-        start = f"remove haop's lines from {Path(begun.override.file).name}, start {begun.override.service} as before"
+    record, root, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
+    if container and container not in {
+        record.container,
+        record.taken.volume,
+        record.override and record.override.service,
+    }:
+        raise Refused(f"the cluster in {root} was adopted from {record.container}, not from {container}")
+    start = f"start {record.container}"
+    if record.override:
+        start = f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
     deleted = [
         *(node.name for node in spec.nodes if not node.volume),
         *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
     ]
     steps = (
         "make db1 the primary, stop the cluster",
-        f"move the data back within {begun.taken.volume}",
+        f"move the data back within {record.taken.volume}",
         start,
         f"once it answers, drop haop's roles, delete the cluster's other volumes: {', '.join(deleted)}"
         + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
-        f"rename the folder {where.name}",
+        f"rename the folder {root.name}",
     )
     if not as_json:
         for line in ("steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""):
             OUT.print(line, soft_wrap=True)
     if not dry_run:
-        confirm(f"Replace the cluster '{spec.name}' by the single container {begun.container}?", assume=yes)
-        where = undo.execute(cluster, begun, Steps())
-        ERR.print(f"{begun.container} runs alone again; the cluster's files are in {where}", soft_wrap=True)
+        confirm(f"Replace the cluster '{spec.name}' by the single container {record.container}?", assume=yes)
+        root = undo.execute(cluster, record, Steps())
+        ERR.print(f"{record.container} runs alone again; the cluster's files are in {root}", soft_wrap=True)
     if as_json:
         print_json(
             {
                 "schema": "haop.adopt.undo/1",
-                "container": begun.container,
-                "folder": str(where),
+                "container": record.container,
+                "folder": str(root),
                 "done": not dry_run,
             }
         )
@@ -148,15 +151,15 @@ def _name(plan: "Adoption | Record") -> str:
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
-def _described(plan: "Adoption") -> list[str]:
+def _plan_lines(plan: "Adoption") -> list[str]:
     """The plan as text."""
     old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
-    place = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
+    storage = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
     move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
     accounts = ", ".join(account.name for account in plan.accounts)
     nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
     lines = [
-        f"{old.name}: PostgreSQL {spec.postgres}, image {old.image}, {place}",
+        f"{old.name}: PostgreSQL {spec.postgres}, image {old.image}, {storage}",
         f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
         "",
         "steps:",
@@ -164,7 +167,7 @@ def _described(plan: "Adoption") -> list[str]:
         + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
         f"  2. stop {old.name}: the database is unavailable for some seconds"
         + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
-        f"  3. reuse {place} for db1 ({move} {taken.after}; nothing is copied)",
+        f"  3. reuse {storage} for db1 ({move} {taken.after}; nothing is copied)",
         "  4. start db1"
         + (f"; the service {override.service} becomes an endpoint that leads to it" if override else ""),
         f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
@@ -186,12 +189,12 @@ def _restart_policy(before: str) -> str:
     return "" if before == "no" else f"set its restart policy to no (now {before}); "
 
 
-def _resumed(plan: "Record") -> list[str]:
+def _resume_lines(plan: "Record") -> list[str]:
     state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
     return [f"{plan.container} {state}", _UNDO, ""]
 
 
-def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
+def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
     """The plan as JSON, without secrets."""
     from dataclasses import asdict
 
@@ -200,7 +203,7 @@ def _document(where: Path, plan: "Adoption | Record", *, done: bool) -> dict[str
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",
         "container": _name(plan),
-        "folder": str(where),
+        "folder": str(root),
         "done": done,
         "volume": asdict(plan.taken),
         "undo": plan.undo,

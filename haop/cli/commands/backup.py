@@ -27,7 +27,7 @@ def take(
     ctx: typer.Context,
     full: Annotated[bool, typer.Option("--full", help="Copy everything, also what has not changed.")] = False,
 ) -> None:
-    """Take a backup now, beside the scheduled ones; or list, verify, keep or remove backups.
+    """Take a backup now, in addition to the scheduled ones; or list, verify, keep or remove backups.
 
     From PostgreSQL 17 on a backup has only what has changed since the last one. To restore one: haop restore.
 
@@ -39,15 +39,15 @@ def take(
     from haop.backup import commands
     from haop.cli.output.console import OUT, Steps
 
-    made = commands.take(open_cluster(ctx), Steps(), full=full)
-    kind = f"changes since {made.parent}" if made.parent else "full"
-    OUT.print(f"backup {made.id}: {made.kibibytes / 1024:.0f} MiB, {kind}", soft_wrap=True)
+    backup = commands.take(open_cluster(ctx), Steps(), full=full)
+    kind = f"changes since {backup.parent}" if backup.parent else "full"
+    OUT.print(f"backup {backup.id}: {backup.kibibytes / 1024:.0f} MiB, {kind}", soft_wrap=True)
 
 
 @app.command("list")
 def list_backups(
     ctx: typer.Context,
-    offsite: Annotated[bool, typer.Option("--offsite", help="Those of the offsite store.")] = False,
+    offsite: Annotated[bool, typer.Option("--offsite", help="List the backups in the offsite store.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """List the backups, and the time for which the cluster can be restored.
@@ -66,12 +66,12 @@ def list_backups(
     for finding in commands.keep_findings(cluster.project.spec):
         warn(finding.message, finding.hint)
     if not offsite:
-        found = commands.contents(cluster)
+        repository = commands.contents(cluster)
         if as_json:
-            print_json({"schema": "haop.backups/1", **_document(found)})
+            print_json({"schema": "haop.backups/1", **_document(repository)})
         else:
-            _print_table(found)
-            _print_state(found)
+            _print_table(repository)
+            _print_state(repository)
         return
     lines = commands.offsite_contents(cluster)
     if as_json:
@@ -90,7 +90,7 @@ def list_backups(
         OUT.print("the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD", soft_wrap=True)
 
 
-def _document(found: "Repository") -> dict[str, object]:
+def _document(repository: "Repository") -> dict[str, object]:
     return {
         "backups": [
             {
@@ -101,24 +101,24 @@ def _document(found: "Repository") -> dict[str, object]:
                 "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
                 "kept": each.kept,
                 "drilled": each.drilled,
-                "later_wal": not found.is_alone(each),
-                "usable": found.is_usable(each),
+                "later_wal": not repository.is_alone(each),
+                "usable": repository.is_usable(each),
             }
-            for each in found.backups
+            for each in repository.backups
         ],
-        "ranges": [{"begin": each.begin.isoformat(), "end": each.end.isoformat()} for each in found.ranges],
+        "ranges": [{"begin": each.begin.isoformat(), "end": each.end.isoformat()} for each in repository.ranges],
         "restore_points": [
             {
                 "name": each.name,
                 "at": each.at.isoformat(),
                 "lsn": str(each.lsn),
             }
-            for each in found.points
+            for each in repository.points
         ],
     }
 
 
-def _print_table(found: "Repository") -> None:
+def _print_table(repository: "Repository") -> None:
     from rich.table import Table
 
     from haop.backup.repository import local_time
@@ -126,43 +126,45 @@ def _print_table(found: "Repository") -> None:
 
     table = Table("Backup", "Began", "Kind", "MiB", "Stored", "State", box=None)
     table.columns[0].no_wrap = True
-    for each in found.backups:
+    for each in repository.backups:
         kind = f"changes since {each.parent}" if each.parent else "full"
         sizes = (
             f"{count / 2**20:.0f}" for count in (each.kibibytes * 1024, each.stored_bytes or each.kibibytes * 1024)
         )
-        table.add_row(each.id, local_time(each.at), kind, *sizes, _state(found, each))
-    if found.backups:
+        table.add_row(each.id, local_time(each.at), kind, *sizes, _state(repository, each))
+    if repository.backups:
         OUT.print(table)
-    for period in found.ranges:
+    for period in repository.ranges:
         OUT.print(f"can be restored: {period}", soft_wrap=True)
-    for each in found.backups:
-        if each.sound and found.is_alone(each):
+    for each in repository.backups:
+        if each.sound and repository.is_alone(each):
             OUT.print(f"can be restored, without the WAL after it: --to-name {each.id}", soft_wrap=True)
-    for point in found.points:
+    for point in repository.points:
         OUT.print(f"restore point {point.name}: {local_time(point.at)}", soft_wrap=True)
 
 
-def _state(found: "Repository", backup: "Backup") -> str:
+def _state(repository: "Repository", backup: "Backup") -> str:
     marks = {
         "unusable": not backup.sound,
-        "undone by a restore": backup.sound and not found.is_usable(backup),
+        "undone by a restore": backup.sound and not repository.is_usable(backup),
         "kept": backup.kept,
         "kept: last drill": backup.drilled and not backup.kept,
     }
     return ", ".join(mark for mark, applies in marks.items() if applies)
 
 
-def _print_state(found: "Repository") -> None:
+def _print_state(repository: "Repository") -> None:
     from haop.backup.repository import local_time
     from haop.cli.output.console import OUT
 
-    if found.empty:
-        OUT.print(f"{found.place} is empty; if there is an offsite store: haop backup list --offsite", soft_wrap=True)
-    elif not found.ranges:
+    if repository.empty:
+        OUT.print(
+            f"{repository.place} is empty; if there is an offsite store: haop backup list --offsite", soft_wrap=True
+        )
+    elif not repository.ranges:
         OUT.print("nothing can be restored yet; to take a backup now: haop backup", soft_wrap=True)
-    if copied := found.health.copied:
-        newest = f"backups until {found.health.elsewhere}" if found.health.elsewhere else "no backup yet"
+    if copied := repository.health.copied:
+        newest = f"backups until {repository.health.elsewhere}" if repository.health.elsewhere else "no backup yet"
         OUT.print(f"in the offsite store: {newest}, WAL until {local_time(copied)}", soft_wrap=True)
 
 
@@ -173,11 +175,11 @@ def verify(
 ) -> None:
     """Read every byte of backups and every record of the WAL, and report what is damaged.
 
-    This shows that nothing has changed on the disk. Whether a backup can be restored shows only a restore:
+    This shows that nothing has changed on the disk. Only a restore proves that a backup can be restored:
     haop drill restore.
 
     \b
-    Exit codes: 0 all is whole, 3 something is damaged.
+    Exit codes: 0 no damage, 3 something is damaged.
 
     \b
     Examples:
@@ -187,7 +189,7 @@ def verify(
     from haop.cli.output.console import ERR, OUT, Steps
 
     cluster = open_cluster(ctx)
-    wanted, problems = commands.verify(cluster, ids or (), Steps())
+    verified, problems = commands.verify(cluster, ids or (), Steps())
     for problem in problems:
         ERR.print(problem, style="red", soft_wrap=True)
     if problems:
@@ -196,7 +198,7 @@ def verify(
             advice = "a sound backup leads to the present; the damage is reported until it is older than backup.keep"
         ERR.print(f"{advice}. What can be restored: haop backup list", soft_wrap=True)
         raise typer.Exit(3)
-    OUT.print(f"{', '.join(wanted) or 'no backup'}, and the WAL: all is whole", soft_wrap=True)
+    OUT.print(f"{', '.join(verified) or 'no backup'}, and the WAL: no damage found", soft_wrap=True)
 
 
 @app.command()
@@ -233,7 +235,7 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
 def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     """Remove old backups now. The schedule does it after each backup.
 
-    What is older than `keep` in haop.toml goes, unless a younger backup needs it.
+    Backups older than `keep` in haop.toml are removed, unless a newer backup needs them.
 
     \b
     Examples:
@@ -243,13 +245,13 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     from haop.backup.service import BackupService
     from haop.cli.output.console import OUT, warn
 
-    def ask(doomed: "Sequence[str]") -> None:
-        confirm(f"Remove the backups {', '.join(doomed)}?", assume=yes)
+    def ask(expired: "Sequence[str]") -> None:
+        confirm(f"Remove the backups {', '.join(expired)}?", assume=yes)
 
     cluster = open_cluster(ctx)
     service = BackupService.of(cluster)
-    if found := commands.keep_findings(cluster.project.spec):
-        warn(found[0].message, found[0].hint)
+    if findings := commands.keep_findings(cluster.project.spec):
+        warn(findings[0].message, findings[0].hint)
         return
     removed = commands.prune(service, ask)
     OUT.print(f"removed {', '.join(removed)}" if removed else "all backups are needed", soft_wrap=True)

@@ -7,7 +7,7 @@ import typer
 from haop.cli import options
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import LineOption, LsnOption, NameOption, TimeOption
-from haop.cli.commands.setup import warn_of_git
+from haop.cli.commands.setup import warn_about_git_clean
 from haop.cli.options import JsonOption, YesOption, confirm, node_argument, open_cluster
 from haop.errors import Refused
 
@@ -25,7 +25,6 @@ _ACCEPT_LOSS = (
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command()(up)
     app.command()(restart)
     app.command()(down)
@@ -79,7 +78,7 @@ def up(
     if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
-        warn_of_git(cluster.project)
+        warn_about_git_clean(cluster.project)
     if not yes:
         options.ask(cluster)
     if remark := cluster.runtime.remark:
@@ -96,37 +95,6 @@ def up(
     if origin and (problem := origin.fetch_rest()):
         warn(problem, "they are still there: haop backup list --offsite")
     show_started(cluster, assessment, as_json=as_json)
-
-
-def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool) -> None:
-    """Print the status of a cluster that was started, and how an application connects."""
-    from haop.cli.output.console import OUT
-    from haop.connect import dsn
-
-    show(cluster, assessment, as_json=as_json)
-    if not as_json:
-        OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
-        for target in dsn.offered(cluster):
-            OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
-
-
-def consent(*, yes: bool) -> "Callable[[Sequence[str]], bool]":
-    """Prints what would be restarted or removed, and asks for consent if there is a terminal."""
-    import sys
-
-    from haop.cli.output.console import ERR
-    from haop.model.text import one_line
-
-    def ask(plan: "Sequence[str]") -> bool:
-        asks = not yes and sys.stdin.isatty()
-        for line in plan:
-            if asks:  # with -q too: the question makes no sense without the plan
-                typer.echo(f"  {one_line(line)}", err=True)
-            else:
-                ERR.print(f"  {line}", soft_wrap=True)
-        return yes or (asks and typer.confirm("Do it now?", err=True))
-
-    return ask
 
 
 def restart(
@@ -265,3 +233,34 @@ def show(cluster: "Cluster", assessment: "Assessment", *, as_json: bool, strict:
     code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 3}.get(assessment.health, 4)
     if code:
         raise typer.Exit(code)
+
+
+def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool) -> None:
+    """Print the status of a cluster that was started, and how an application connects."""
+    from haop.cli.output.console import OUT
+    from haop.connect import dsn
+
+    show(cluster, assessment, as_json=as_json)
+    if not as_json:
+        OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
+        for target in dsn.offered(cluster):
+            OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
+
+
+def consent(*, yes: bool) -> "Callable[[Sequence[str]], bool]":
+    """A callback that prints the planned restarts or removals, and asks for consent if there is a terminal."""
+    import sys
+
+    from haop.cli.output.console import ERR
+    from haop.model.text import one_line
+
+    def ask(plan: "Sequence[str]") -> bool:
+        asks = not yes and sys.stdin.isatty()
+        for line in plan:
+            if asks:  # with -q too: the question makes no sense without the plan
+                typer.echo(f"  {one_line(line)}", err=True)
+            else:
+                ERR.print(f"  {line}", soft_wrap=True)
+        return yes or (asks and typer.confirm("Do it now?", err=True))
+
+    return ask

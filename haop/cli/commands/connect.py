@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from haop.connect.formats import Target
 
 _PSQL_OPTIONS = "haop.psql_options"
-# psql shows no SQLSTATE, so the texts of insufficient_privilege are all there is; only a hint depends on them.
+# psql shows no SQLSTATE, so this matches the messages of insufficient_privilege; only a hint depends on it.
 _DENIED = re.compile(rb"(?:ERROR|FATAL): +(?:42501: )?(?:permission denied|must be |must have )|no password supplied")
 
-_OVERLAP = 200  # a text may arrive in two reads
+_OVERLAP = 200  # a message may be split across two reads
 
 
 class PassThroughCommand(TyperCommand):
@@ -44,7 +44,6 @@ class PassThroughCommand(TyperCommand):
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command(cls=PassThroughCommand)(psql)
     app.command()(dsn)
 
@@ -92,8 +91,8 @@ def psql(
     if sum((node is not None, primary, standby)) > 1:
         raise Refused("give only one of: a node, --primary, --standby")
     cluster = _open_as_same_user(ctx)
-    which = operation.Which.STANDBY if standby else operation.Which.PRIMARY
-    chosen = cluster.require_node(node) if node else operation.choose(cluster, which)
+    role = operation.NodeRole.STANDBY if standby else operation.NodeRole.PRIMARY
+    chosen = cluster.require_node(node) if node else operation.choose(cluster, role)
     arguments = [f"--command={sql}" for sql in command or []] + ([f"--dbname={database}"] if database else [])
     run = partial(operation.psql, cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]])
     if cluster.project.spec.compatibility.psql_superuser:
@@ -105,48 +104,6 @@ def psql(
         code = _psql_as_owner(run, cluster.project.spec.owner)
     if code:
         raise typer.Exit(1)
-
-
-def _psql_as_superuser(run: "Callable[..., int]") -> int:
-    from haop.cli.output.console import ERR
-
-    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
-    if ERR.is_terminal:
-        ERR.print(remark, style="dim")
-    if (code := run(superuser=True)) and not ERR.is_terminal:
-        ERR.print(remark)
-    return code
-
-
-def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
-    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors ends with 0."""
-    from haop.cli.output.console import ERR
-    from haop.model.config.sections import PSQL_SETTING
-
-    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
-        code = run(superuser=False)
-        may_lack_rights = bool(code)
-    else:
-        with watch_stderr(_DENIED) as denied:
-            code = run(superuser=False)
-        may_lack_rights = denied.is_set()
-    if may_lack_rights:
-        ERR.print(
-            f"hint:  haop psql connects as {owner}; if permission is denied, add --superuser, or for existing scripts "
-            f"set {PSQL_SETTING}",
-            soft_wrap=True,
-        )
-    return code
-
-
-def _open_as_same_user(ctx: typer.Context) -> "Cluster":
-    """Refuse if root would switch to the folder's owner: psql of that user could type into root's terminal."""
-    before = os.geteuid()
-    cluster = open_cluster(ctx)
-    if os.geteuid() != before:
-        user = pwd.getpwuid(os.geteuid()).pw_name
-        raise Refused(f"root cannot open psql in a project of {user}", hint=f"sudo -u {user} haop psql")
-    return cluster
 
 
 def dsn(
@@ -211,7 +168,7 @@ def dsn(
     """
     from haop.cli.output.console import ERR, print_json
     from haop.connect import formats
-    from haop.connect.dsn import ROUTES, elsewhere
+    from haop.connect.dsn import ROUTES, for_remote_client
 
     if script is not None and (as_json or origin == "network"):
         raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
@@ -220,7 +177,7 @@ def dsn(
     if script is None:
         text = formats.FORMATS[form](target)
     else:
-        target, certificate = elsewhere(cluster, target, script)
+        target, certificate = for_remote_client(cluster, target, script)
         text = formats.script(formats.FORMATS[form](target), script, certificate)
     if as_json:
         print_json(
@@ -243,16 +200,58 @@ def dsn(
         ERR.print(remark, style="dim", soft_wrap=True)
 
 
+def _psql_as_superuser(run: "Callable[..., int]") -> int:
+    from haop.cli.output.console import ERR
+
+    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
+    if ERR.is_terminal:
+        ERR.print(remark, style="dim")
+    if (code := run(superuser=True)) and not ERR.is_terminal:
+        ERR.print(remark)
+    return code
+
+
+def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
+    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0."""
+    from haop.cli.output.console import ERR
+    from haop.model.config.sections import PSQL_SETTING
+
+    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
+        code = run(superuser=False)
+        may_lack_rights = bool(code)
+    else:
+        with _watch_stderr(_DENIED) as denied:
+            code = run(superuser=False)
+        may_lack_rights = denied.is_set()
+    if may_lack_rights:
+        ERR.print(
+            f"hint:  haop psql connects as {owner}; if permission is denied, add --superuser, or for existing scripts "
+            f"set {PSQL_SETTING}",
+            soft_wrap=True,
+        )
+    return code
+
+
+def _open_as_same_user(ctx: typer.Context) -> "Cluster":
+    """Refuse if root would switch to the folder's owner: psql of that user could type into root's terminal."""
+    before = os.geteuid()
+    cluster = open_cluster(ctx)
+    if os.geteuid() != before:
+        user = pwd.getpwuid(os.geteuid()).pw_name
+        raise Refused(f"root cannot open psql in a project of {user}", hint=f"sudo -u {user} haop psql")
+    return cluster
+
+
 def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
-    places = cluster.project.spec.hosts
+    hosts = cluster.project.spec.hosts
     if (host := target.hosts[0].host).startswith("127."):
         yield f"{host} works only on a machine of the cluster; for others, set listen and allow under [endpoint]"
     elif not target.direct:
         yield "that machine's address must be in allow under [endpoint] in haop.toml"
-        if places and len(places.machines) > 1:
-            others = ", ".join(each.address for each in places.machines[1:])
+        if hosts and len(hosts.machines) > 1:
+            others = ", ".join(each.address for each in hosts.machines[1:])
             yield f"this address is lost with its host; {others} also work"
-    elif places and places.allow is not None:
+    elif hosts and hosts.allow is not None:
         yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"
 
 
@@ -267,43 +266,45 @@ def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
 
 
 @contextmanager
-def watch_stderr(pattern: re.Pattern[bytes]) -> Iterator[threading.Event]:
-    """Yields an event that is set, after the block, if the pattern was written.
+def _watch_stderr(pattern: re.Pattern[bytes]) -> Iterator[threading.Event]:
+    """Yields an event that is set, after the block, if the pattern was written to standard error.
 
-    Standard output takes the same way if it leads to the same file or pipe, so that both keep their order.
+    Standard output is redirected too if it goes to the same file or pipe, so that both keep their order.
     """
-    seen, ended = threading.Event(), threading.Event()
+    matched, finished = threading.Event(), threading.Event()
     descriptors = (1, 2) if os.path.sameopenfile(1, 2) and not os.isatty(1) else (2,)
     original, (source, sink) = os.dup(2), os.pipe()
-    copying = threading.Thread(target=_copy, args=(source, original, pattern, seen, ended), daemon=True)
+    copying = threading.Thread(target=_copy, args=(source, original, pattern, matched, finished), daemon=True)
     copying.start()
     for descriptor in descriptors:
         os.dup2(sink, descriptor)
     os.close(sink)
     try:
-        yield seen
+        yield matched
     finally:
         for descriptor in descriptors:
             os.dup2(original, descriptor)
-        ended.set()
+        finished.set()
         copying.join()
         os.close(original)
 
 
-def _copy(source: int, target: int, pattern: re.Pattern[bytes], seen: threading.Event, ended: threading.Event) -> None:
-    """If the reader of the target is gone, the pipe is closed: the writer notices that as it would without haop."""
+def _copy(
+    source: int, target: int, pattern: re.Pattern[bytes], matched: threading.Event, finished: threading.Event
+) -> None:
+    """Copy the pipe to `target`. If its reader exits, close the pipe, so the writer gets SIGPIPE as without haop."""
     recent = b""
     with suppress(OSError), os.fdopen(source, "rb", buffering=0) as pipe:
         while True:
-            was_ended = ended.is_set()
+            was_finished = finished.is_set()
             if not select.select([pipe], [], [], 0.1)[0]:
-                if was_ended:  # a process in the background keeps the pipe open
+                if was_finished:  # a process in the background keeps the pipe open
                     return
                 continue
             if not (data := pipe.read(2**16)):
                 return
             recent = recent[-_OVERLAP:] + data
             if pattern.search(recent):
-                seen.set()
+                matched.set()
             while data:
                 data = data[os.write(target, data) :]

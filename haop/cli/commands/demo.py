@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(demo)
 
 
@@ -49,35 +48,35 @@ def demo(
     from haop.cli.commands import cluster, logs, setup
     from haop.cli.drill import commands
 
-    begin = partial(_begin, ctx)
+    start_step = partial(_start_step, ctx)
     if web:
         _require_web(runtime)
     page: Path | None = None
-    with _folder(keep=keep) as folder:
+    with _temporary_folder(keep=keep) as folder:
         ctx.find_root().obj = folder
         name = f"shop-demo-{os.getpid()}" if DEPLOYMENTS[runtime].in_containers else "shop"
-        with (step := begin(f"init {name} --runtime {runtime} --durability sync")):
+        with (step := start_step(f"init {name} --runtime {runtime} --durability sync")):
             setup.init(step, Path(), name=name, runtime=runtime, durability="sync", database="shop")
         cleanup = [f"haop -C {shlex.quote(str(folder))} down --volumes"]
         try:
-            with (step := begin("up")):
+            with (step := start_step("up")):
                 cluster.up(step)
-            with (step := begin("status")):
+            with (step := start_step("status")):
                 cluster.status(step)
             with _application(ctx, cleanup.insert, keep=keep) if web else nullcontext():
-                with (step := begin("drill failover --yes")):
+                with (step := start_step("drill failover --yes")):
                     try:
                         commands.failover(step, yes=True)
                     finally:
-                        page = _saved_page(folder)
-                with (step := begin("events")):
+                        page = _save_page(folder)
+                with (step := start_step("events")):
                     logs.events(step)
         finally:
-            _finish(begin, folder, page, cleanup if keep else [])
+            _finish(start_step, folder, page, cleanup if keep else [])
 
 
-def _finish(begin: Callable[[str], typer.Context], folder: Path, page: Path | None, cleanup: list[str]) -> None:
-    """Say where the page is, and remove the cluster; or, if it is kept, how to remove it."""
+def _finish(start_step: Callable[[str], typer.Context], folder: Path, page: Path | None, cleanup: list[str]) -> None:
+    """Print the path of the drill's page. Remove the cluster; if it is kept, print how to remove it."""
     from haop.cli.commands import cluster
     from haop.cli.output.console import OUT
 
@@ -86,24 +85,24 @@ def _finish(begin: Callable[[str], typer.Context], folder: Path, page: Path | No
     if cleanup:
         OUT.print(f"\nthe cluster is running in {folder}; to remove it: {'; '.join(cleanup)}", soft_wrap=True)
         return
-    with (step := begin("down --volumes --yes")):
+    with (step := start_step("down --volumes --yes")):
         cluster.down(step, volumes=True, yes=True)
 
 
-def _saved_page(folder: Path) -> Path | None:
-    """Copy the drill's page to where it stays: the working folder, or the one for temporary files."""
+def _save_page(folder: Path) -> Path | None:
+    """Copy the drill's page out of the project: to the working folder, or else to the temporary directory."""
     from haop.system import state_file
 
     for page in (folder / ".haop" / "drills").glob("*.html"):
-        for place in (Path.cwd(), Path(tempfile.gettempdir())):
-            target = place / f"haop-demo-{page.name}"
+        for destination in (Path.cwd(), Path(tempfile.gettempdir())):
+            target = destination / f"haop-demo-{page.name}"
             with suppress(OSError):
                 state_file.replace(target, page.read_bytes())
                 return target
     return None
 
 
-def _begin(ctx: typer.Context, command: str) -> typer.Context:
+def _start_step(ctx: typer.Context, command: str) -> typer.Context:
     from haop.cli.output.console import OUT
 
     OUT.print(f"\n$ haop {command}", style="bold")
@@ -123,7 +122,7 @@ def _require_web(runtime: str) -> None:
 
 @contextmanager
 def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *, keep: bool) -> Iterator[None]:
-    """Run the application; with `keep` it continues afterwards, and `add_cleanup` is given the command that ends it."""
+    """Run the application; with `keep` it stays running, and `add_cleanup` gets the command that stops it."""
     from haop.cli.options import open_cluster
     from haop.cli.output.console import OUT, Steps
     from haop.web import demo as demo_web
@@ -158,7 +157,7 @@ def _print_summary(pages: "Pages") -> None:
 
 
 @contextmanager
-def _folder(*, keep: bool) -> Iterator[Path]:
+def _temporary_folder(*, keep: bool) -> Iterator[Path]:
     """A folder that the servers' user can enter."""
     folder = Path(tempfile.mkdtemp(prefix="haop-demo-"))
     folder.chmod(0o755)

@@ -8,24 +8,21 @@ from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
 from haop.errors import HaopError
 
 if TYPE_CHECKING:
-    from haop.check.results import Checked
-    from haop.model.config.spec import ClusterSpec
-
-if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from haop.check.results import Checked
     from haop.doctor.examination import Examination, Treated
     from haop.doctor.fixes import Fix
+    from haop.model.config.spec import ClusterSpec
     from haop.project import Project
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(check)
     app.command()(doctor)
 
 
-def _url(value: str | None) -> str | None:
+def _validate_url(value: str | None) -> str | None:
     from haop.model.config.drills import usable
 
     if value is not None and not usable(value, path=True):
@@ -41,7 +38,7 @@ def check(
     ] = False,
     url: Annotated[
         str | None,
-        typer.Option(metavar="URL", callback=_url, help="Health endpoint of an application to check."),
+        typer.Option(metavar="URL", callback=_validate_url, help="Health endpoint of an application to check."),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -84,20 +81,6 @@ def check(
         if as_json:
             console.print_json(check_table.no_primary_document(cluster.project.spec, observe(cluster)))
         raise
-
-
-def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
-    """Print the result; exit with its code."""
-    from haop.check.results import Outcome
-    from haop.cli.output import check as check_table
-    from haop.cli.output import console
-
-    if as_json:
-        console.print_json(check_table.check_document(spec, checked))
-    else:
-        console.OUT.print(check_table.check(spec, checked))
-    if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
-        raise typer.Exit(code)
 
 
 def doctor(
@@ -156,6 +139,20 @@ def doctor(
     raise typer.Exit(doctor_report.exit_code(examination))
 
 
+def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
+    """Print the result; exit with its code."""
+    from haop.check.results import Outcome
+    from haop.cli.output import check as check_table
+    from haop.cli.output import console
+
+    if as_json:
+        console.print_json(check_table.check_document(spec, checked))
+    else:
+        console.OUT.print(check_table.check(spec, checked))
+    if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
+        raise typer.Exit(code)
+
+
 def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[Examination, Sequence[Treated]]":
     """Apply the safe fixes and print each; returns a new examination, and the fixes."""
     from haop.cli.output import doctor as doctor_report
@@ -163,7 +160,7 @@ def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[E
     from haop.doctor.examination import treat
 
     def report(treated: "Treated") -> None:
-        ERR.print(doctor_report.treated(treated), soft_wrap=True)
+        ERR.print(doctor_report.fix_line(treated), soft_wrap=True)
 
     return treat(project, before, may=_consent(assume=assume), tell=report)
 
@@ -172,9 +169,9 @@ def _consent(*, assume: bool) -> "Callable[[Fix], bool]":
     """Decides whether a fix is applied: a fix with a question needs --yes, or a yes on a terminal."""
     import sys
 
-    def may(fix: "Fix") -> bool:
+    def is_allowed(fix: "Fix") -> bool:
         if not fix.question or assume:
             return True
         return sys.stdin.isatty() and typer.confirm(fix.question, err=True)
 
-    return may
+    return is_allowed

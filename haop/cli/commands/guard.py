@@ -81,14 +81,14 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
             }
         )
     else:
-        blind = process.runtime_problem(project, guard) if guard else None
-        problems = [] if blind else state.get("trouble", [])  # each of them would repeat that reason
+        runtime_problem = process.runtime_problem(project, guard) if guard else None
+        problems = [] if runtime_problem else state.get("trouble", [])  # each of them would repeat that reason
         lines = [
             f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
             f"priority: {guard.priority}" if guard else None,
             stalled and f"stalled: {stalled}; start a new guard: haop up",
             idle_reason and f"idle: {idle_reason}",
-            blind and f"cannot fail over: {blind}; start a new guard: haop up",
+            runtime_problem and f"cannot fail over: {runtime_problem}; start a new guard: haop up",
             *(f"problem: {line}" for line in problems),
             *(f"{e.at.astimezone():%Y-%m-%d %H:%M:%S} {e.action} {e.outcome}: {e.detail}" for e in events),
         ]
@@ -156,8 +156,8 @@ def resume(ctx: typer.Context) -> None:
         cluster.engine.pause(on=False)
         OUT.print("Patroni fails over again")
         return
-    ended = guard_hold.resume(cluster.project)
-    OUT.print("guard resumed" if ended else "the guard was not paused")
+    was_paused = guard_hold.resume(cluster.project)
+    OUT.print("guard resumed" if was_paused else "the guard was not paused")
 
 
 @app.command()
@@ -175,8 +175,10 @@ def stop(
     from haop.guard import process
 
     project = open_cluster(ctx).project
-    ended = process.stop(project)
-    OUT.print(f"guard stopped (process {ended.pid}); start it again: haop up" if ended else "the guard was not running")
+    stopped = process.stop(project)
+    OUT.print(
+        f"guard stopped (process {stopped.pid}); start it again: haop up" if stopped else "the guard was not running"
+    )
 
 
 @app.command()

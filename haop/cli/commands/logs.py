@@ -14,7 +14,6 @@ SinceOption = Annotated[str | None, typer.Option(metavar="10m", help="Only entri
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command()(logs)
     app.command()(events)
 
@@ -43,15 +42,15 @@ def logs(
       haop logs -f --node db1
     """
     from haop.cli.output import console
-    from haop.operations.logs import folded, merged
+    from haop.operations.logs import collapse_repeats, merged
 
     cluster = open_cluster(ctx)
-    start = _start(since)
+    start = _parse_since(since)
     if follow:
         console.start_following()
     colours = _colours([n.name for n in cluster.project.spec.nodes])
     lines = merged(cluster, node or [], follow=follow, since=start, level=level)
-    for line, times in ((line, 1) for line in lines) if as_json or follow else folded(lines):
+    for line, times in ((line, 1) for line in lines) if as_json or follow else collapse_repeats(lines):
         if as_json:
             console.print_line(
                 {
@@ -95,18 +94,18 @@ def events(
 
     project = load_project(ctx)
     warn = partial(typer.secho, fg="yellow", err=True)
-    for event in logs.events(project, since=_start(since), last=last, warn=warn):
+    for event in logs.events(project, since=_parse_since(since), last=last, warn=warn):
         if as_json:
             at = event.at.isoformat(timespec="milliseconds")
             console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))
         else:
             when = event.at.astimezone().strftime("%Y-%m-%d %H:%M:%S")
             console.print_plain(
-                (when, "dim"), (" ", ""), (one_line(logs.sentence(event)), "" if event.outcome == "done" else "red")
+                (when, "dim"), (" ", ""), (one_line(logs.format_event(event)), "" if event.outcome == "done" else "red")
             )
 
 
-def _start(since: str | None) -> "datetime | None":
+def _parse_since(since: str | None) -> "datetime | None":
     from datetime import UTC, datetime, timedelta
 
     try:

@@ -16,7 +16,6 @@ notify_app = typer.Typer(
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(metrics)
 
 
@@ -37,14 +36,14 @@ def metrics(
     """
     from haop.cli.output.console import OUT
     from haop.errors import Refused
-    from haop.monitoring import metrics as drawn
+    from haop.monitoring import metrics as definitions
     from haop.monitoring import server
     from haop.system.files import shipped
 
     if rules and dashboard:
-        raise Refused("--rules and --dashboard are two files", hint="omit one of both")
+        raise Refused("--rules and --dashboard are two files", hint="omit one of them")
     if dashboard:
-        text = f"{json.dumps(drawn.dashboard(), indent=2)}\n"
+        text = f"{json.dumps(definitions.dashboard(), indent=2)}\n"
     elif rules:
         text = (shipped("templates") / "monitoring/alerts.yml").read_text(encoding="utf-8")
     else:
@@ -85,9 +84,11 @@ def test(ctx: typer.Context) -> None:
     urls = notifications.addresses(project.secrets().values)
     if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
         hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"
-        raise Refused("nobody would send a message after a failover", hint=hint)
+        raise Refused("notifications are disabled: a failover would not be reported", hint=hint)
     results = [notifications.send(number, url, notice) for number, url in enumerate(urls, start=1)]
     for address, received in results:
         OUT.print(f"{'sent' if received else 'not sent'} to {address}", highlight=False, markup=False, soft_wrap=True)
     if not all(received for _, received in results):
-        raise HaopError("an address got no message", hint=f"check it, and whether this machine reaches it; {EXAMPLES}")
+        raise HaopError(
+            "a notification was not delivered", hint=f"check it, and whether this machine reaches it; {EXAMPLES}"
+        )

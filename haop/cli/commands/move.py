@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.cli.commands.setup import ADMITS, HostOption
+from haop.cli.commands.setup import ALLOW_REMARK, HostOption
 from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
 
 if TYPE_CHECKING:
@@ -25,7 +25,6 @@ export_app = typer.Typer(
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(move)
 
 
@@ -62,105 +61,23 @@ def move(
         raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")
     if back and (to or nodes or host):
         raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
-    here = open_cluster(ctx, changing="move")
+    cluster = open_cluster(ctx, changing="move")
     if not (back or to):
         hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
-        raise Refused("where to?", hint=hint)
+        raise Refused("no target folder was given", hint=hint)
     if accept_loss:
-        _give_up(here, assume=yes)
+        _abandon_successor(cluster, assume=yes)
         return
     ask = partial(
-        _confirm, f"Stop writes, and move {f'back to {here.project.root}' if back else f'to {to}'}?", assume=yes
+        _confirm, f"Stop writes, and move {f'back to {cluster.project.root}' if back else f'to {to}'}?", assume=yes
     )
     if not sys.stdin.isatty():
         ask()  # before anything is copied
     if back:
-        _move(_other(here), here, here, ask)
+        _move(_counterpart(cluster), cluster, cluster, ask)
     else:
-        there = _made(here, to or Path(), nodes, host or ())
-        _move(here, there, here, ask)
-
-
-def _move(old: "Cluster", new: "Cluster", held: "Cluster", ask: "Callable[[], None]") -> None:
-    """Run it; the command holds the lock of one of the clusters already."""
-    from haop.cli.commands.cluster import show_started
-    from haop.cli.output.console import ERR, Steps
-    from haop.operations import move as moving
-    from haop.project import locks
-
-    for slot in moving.uncopied(old):
-        ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
-    if (places := new.project.spec.hosts) and places.allow == ():
-        ERR.print(f"in {new.project.root} {ADMITS}", style="yellow", soft_wrap=True)
-    elif places and places.allow:
-        admits = f"{new.project.root} admits clients only from its hosts and {', '.join(places.allow)}"
-        ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
-    other = new if held is old else old
-    try:
-        with locks.held(other.project, "move"), other.engine.cluster_lock("move"):
-            show_started(new, moving.move(old, new, Steps(), ask), as_json=False)
-    except KeyboardInterrupt:
-        ERR.print(f"\n{moving.interrupted(old, new)}", style="yellow", soft_wrap=True)
-        raise
-
-
-def _made(here: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Cluster":
-    """The new cluster; its folder is made if it is missing."""
-    from haop.cluster import Cluster
-    from haop.errors import Refused
-    from haop.operations import move as moving
-    from haop.operations.init import InitOptions
-
-    made = Cluster.of(moving.successor(here, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts))))
-    if nodes and nodes != (has := len(made.project.spec.nodes)):
-        raise Refused(f"{made.project.root} has {has} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
-    return made
-
-
-def _give_up(here: "Cluster", *, assume: bool) -> None:
-    """Start this cluster without what its successor has written."""
-    from haop.cli.commands.cluster import show_started
-    from haop.cli.output.console import Steps
-    from haop.operations import move as moving
-    from haop.project import locks, moved
-
-    left = moved.departure(here.project)
-    there = _other(here) if left is None or Path(left.to).exists() else None
-    question = "Start this cluster again, without what was written since it moved?"
-    with ExitStack() as held:
-        if there:
-            held.enter_context(locks.held(there.project, "move"))
-            held.enter_context(there.engine.cluster_lock("move"))
-        problem = moving.doubt(there) if there else f"{left.to if left else 'its folder'} is gone"
-        if problem:
-            confirm_in_person(
-                f"{problem}. If the other cluster runs, or ever starts again, two accept writes. {question}"
-            )
-        else:
-            confirm(question, assume=assume)
-        show_started(here, moving.put_back(here, there, Steps(), sure=bool(problem)), as_json=False)
-
-
-def _confirm(question: str, *, assume: bool) -> None:
-    from haop.errors import Refused
-
-    try:
-        confirm(question, assume=assume)
-    except Refused as error:
-        raise Refused(error.message, hint="to move: repeat it, or --yes; nothing has changed for clients") from error
-
-
-def _other(here: "Cluster") -> "Cluster":
-    """The cluster that has taken the place of this one, or that this one is a copy of."""
-    from haop import project
-    from haop.cluster import Cluster
-    from haop.errors import Refused
-    from haop.project import moved
-
-    left, copied = moved.departure(here.project), moved.arrival(here.project)
-    if not (left or copied):
-        raise Refused("this cluster has not moved", hint="haop up")
-    return Cluster.of(project.load(Path(left.to if left else copied.origin if copied else "")))
+        other_cluster = _open_successor(cluster, to or Path(), nodes, host or ())
+        _move(cluster, other_cluster, cluster, ask)
 
 
 @export_app.callback()
@@ -186,3 +103,95 @@ def cnpg(
     from haop.operations import export
 
     typer.echo(export.cnpg(open_cluster(ctx), physical=physical), nl=False)
+
+
+def _move(old: "Cluster", new: "Cluster", locked: "Cluster", ask: "Callable[[], None]") -> None:
+    """Run the move; the command already holds the lock of the cluster `locked`."""
+    from haop.cli.commands.cluster import show_started
+    from haop.cli.output.console import ERR, Steps
+    from haop.operations import move as operation
+    from haop.project import locks
+
+    for slot in operation.uncopied_slots(old):
+        ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
+    if (hosts := new.project.spec.hosts) and hosts.allow == ():
+        ERR.print(f"in {new.project.root} {ALLOW_REMARK}", style="yellow", soft_wrap=True)
+    elif hosts and hosts.allow:
+        admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
+        ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
+    other = new if locked is old else old
+    try:
+        with locks.held(other.project, "move"), other.engine.cluster_lock("move"):
+            show_started(new, operation.move(old, new, Steps(), ask), as_json=False)
+    except KeyboardInterrupt:
+        ERR.print(f"\n{operation.interruption_message(old, new)}", style="yellow", soft_wrap=True)
+        raise
+
+
+def _open_successor(cluster: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Cluster":
+    """The new cluster; its project is created if it is missing."""
+    from haop.cluster import Cluster
+    from haop.errors import Refused
+    from haop.operations import move as operation
+    from haop.operations.init import InitOptions
+
+    successor = Cluster.of(
+        operation.successor(cluster, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts)))
+    )
+    if nodes and nodes != (count := len(successor.project.spec.nodes)):
+        raise Refused(
+            f"{successor.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml"
+        )
+    return successor
+
+
+def _abandon_successor(cluster: "Cluster", *, assume: bool) -> None:
+    """Start this cluster again, without the writes of its successor."""
+    from haop.cli.commands.cluster import show_started
+    from haop.cli.output.console import Steps
+    from haop.operations import move as operation
+    from haop.project import locks, moved
+
+    departure = moved.departure(cluster.project)
+    other_cluster = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
+    question = "Start this cluster again, without what was written since it moved?"
+    with ExitStack() as stack:
+        if other_cluster:
+            stack.enter_context(locks.held(other_cluster.project, "move"))
+            stack.enter_context(other_cluster.engine.cluster_lock("move"))
+        problem = (
+            operation.unfenceable_reason(other_cluster)
+            if other_cluster
+            else f"{departure.to if departure else 'its folder'} is gone"
+        )
+        if problem:
+            confirm_in_person(
+                f"{problem}. If the other cluster runs, or ever starts again, two accept writes. {question}"
+            )
+        else:
+            confirm(question, assume=assume)
+        show_started(
+            cluster, operation.reinstate(cluster, other_cluster, Steps(), assume_fenced=bool(problem)), as_json=False
+        )
+
+
+def _confirm(question: str, *, assume: bool) -> None:
+    from haop.errors import Refused
+
+    try:
+        confirm(question, assume=assume)
+    except Refused as error:
+        raise Refused(error.message, hint="to move: repeat it, or --yes; nothing has changed for clients") from error
+
+
+def _counterpart(cluster: "Cluster") -> "Cluster":
+    """The successor of this cluster, or the source cluster that this one is a copy of."""
+    from haop import project
+    from haop.cluster import Cluster
+    from haop.errors import Refused
+    from haop.project import moved
+
+    departure, arrival = moved.departure(cluster.project), moved.arrival(cluster.project)
+    if not (departure or arrival):
+        raise Refused("this cluster has not moved", hint="haop up")
+    return Cluster.of(project.load(Path(departure.to if departure else arrival.origin if arrival else "")))

@@ -36,136 +36,14 @@ SchemasOption = Annotated[
 ]
 DatabaseOption = Annotated[
     str | None,
-    typer.Option("--database", metavar="NAME", help="Of --table and --schema; by default the application's."),
+    typer.Option("--database", metavar="NAME", help="Database of --table and --schema; default: the application's."),
 ]
 
-if TYPE_CHECKING:
-    from haop.backup.choice import Target
-    from haop.cluster import Cluster
 
 _OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
 
 
-def parse_wish(tables: Sequence[str], schemas: Sequence[str], database: str | None, usual: str) -> "Wish":
-    """What these options ask for; `usual` is the application's database.
-
-    Raises:
-        Refused: nothing is named, or a name cannot be read or is PostgreSQL's own.
-    """
-    from haop.backup.tables import Wish
-    from haop.errors import Refused
-
-    if not tables and not schemas:
-        raise Refused("--database needs --table or --schema", hint="for all of a database, name each of its schemas")
-    for text in (*tables, *schemas, usual if database is None else database):
-        if not text or re.search("[\0\ud800-\udfff]", text):
-            raise Refused(f"{text!r} is no name", hint="a name is not empty, and is valid UTF-8")
-    wish = Wish(
-        [*dict.fromkeys(map(table_name, tables))], [*dict.fromkeys(map(schema_name, schemas))], database or usual
-    )
-    for schema in (*(schema for schema, _ in wish.tables), *wish.schemas):
-        if schema.startswith("pg_") or schema == "information_schema":
-            raise Refused(f"{schema} is a system schema", hint="it is restored only with the whole cluster")
-    return wish
-
-
-def restore_tables(cluster: "Cluster", target: "Target", wish: "Wish", *, accept_loss: bool, dry_run: bool) -> None:
-    """Restore them, and say what came, what did not, and what to do next."""
-    from haop.backup import tables
-    from haop.backup.recovery import Recovery
-    from haop.cli.commands.restore_options import print_result
-    from haop.cli.output.console import OUT, Steps, warn
-
-    tables.destination(cluster, wish)
-    recovery = Recovery.of_running(cluster, target, Steps(), accept_loss=accept_loss)
-    shown = recovery.remarks
-    for remark in shown:
-        warn(remark, None)
-    elsewhere = wish.database != cluster.project.spec.database
-    if dry_run:
-        choice = recovery.choice
-        what = f"{wish} of the database {wish.database}" if elsewhere else wish
-        OUT.print(f"plan: copy {what} from {choice.summary}, with backup {choice.backup.id}", soft_wrap=True)
-        return
-    made = tables.execute(cluster, recovery, wish, Steps())
-    where = [f"  in the database {wish.database}, owned by {made.owner}"] if elsewhere else []
-    rows = [f"{table.schema}.{table.name} has {count} rows" for table, count in made.tables]
-    for line in (*rows, *where, *_contents(made), *_next_steps(made)):
-        OUT.print(line, soft_wrap=True, emoji=False)
-    print_result(recovery, shown=shown)
-
-
-def table_name(text: str) -> tuple[str, str]:
-    """Schema and name of a table; both may be quoted as in SQL.
-
-    >>> table_name("orders"), table_name('app."What is.it"')
-    (('public', 'orders'), ('app', 'What is.it'))
-
-    Raises:
-        Refused: it is no name.
-    """
-    from haop.errors import Refused
-
-    if not 1 <= len(parts := _parts(text)) <= 2:
-        raise Refused(f"{text!r} is no name of a table", hint='as in SQL: orders, app.orders, app."Orders"')
-    return ("public", parts[0]) if len(parts) == 1 else (parts[0], parts[1])
-
-
-def schema_name(text: str) -> str:
-    """The name of a schema, which may be quoted as in SQL.
-
-    Raises:
-        Refused: it is no name.
-    """
-    from haop.errors import Refused
-
-    if len(parts := _parts(text)) != 1:
-        raise Refused(f"{text!r} is no name of a schema", hint='as in SQL: app, "My App"')
-    return parts[0]
-
-
-def _parts(text: str) -> list[str]:
-    """The names between the dots; none if the text is anything else."""
-    parts = [quoted.replace('""', '"') or plain for quoted, plain in _PART.findall(text)]
-    return parts if _PART.sub("x", text) == ".".join("x" * len(parts)) else []
-
-
-def _contents(made: "Restored") -> list[str]:
-    manifest = made.manifest
-    others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
-    words = {"ROUTINE": "function"}
-    lists = {
-        "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
-        "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
-        "unchanged, so today's are used": manifest.reused,
-        **{f"not restored: {kind}": names for kind, names in made.left_out.items()},
-    }
-    return [f"  {title}: {_listed(names)}" for title, names in lists.items() if names]
-
-
-def _next_steps(made: "Restored") -> list[str]:
-    way, schemas = made.way_back, ", ".join(made.manifest.schemas)
-    lines = []
-    if way.statements:
-        subjects = _listed([f"{each.home}.{each.name}" for each in way.subjects], most=3)
-        words = "is gone, move it" if len(way.subjects) == 1 else "are gone, move them"
-        lines.append(f"  if {subjects} {words} back:   {' '.join(way.statements)}")
-    if way.renamed:
-        lines.append(f"  that line renames, because the names are taken: {_listed(way.renamed)}")
-    if way.stuck:
-        lines.append(f"  after that move, keep {schemas}: it has operators whose names are taken: {_listed(way.stuck)}")
-    if (role := made.owner) in made.manifest.schemas:
-        statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"
-        lines.append(f"  {role} is a new role without login; to choose the owner:  {statements}")
-    return [*lines, f"  when you have what you need:  DROP SCHEMA {schemas} CASCADE;"]
-
-
-def _listed(names: Sequence[str], most: int = _NAMES_SHOWN) -> str:
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
-
-
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     from haop.cli.commands.backup import restore_point
 
     app.command()(restore)
@@ -188,7 +66,7 @@ def restore(
 ) -> None:
     """Restore a table, or the whole cluster, as it was at a moment.
 
-    With --table or --schema, nothing of today changes: the tables appear in a new schema, and you copy from there.
+    With --table or --schema, current data do not change: the tables appear in a new schema to copy from.
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
 
@@ -209,45 +87,20 @@ def restore(
     partial = bool(table or schema) or database is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore", guarded=True)
     if partial:
-        wish = parse_wish(table or [], schema or [], database, cluster.project.spec.database)
-        restore_tables(cluster, target, wish, accept_loss=accept_loss, dry_run=dry_run)
+        selection = _parse_selection(table or [], schema or [], database, cluster.project.spec.database)
+        _restore_tables(cluster, target, selection, accept_loss=accept_loss, dry_run=dry_run)
     else:
         _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
 
 
-def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:
-    from haop.backup import restore as operation
-    from haop.cli.commands.cluster import consent, show_started
-    from haop.cli.output.console import ERR, OUT, Steps, warn
-
-    plan = operation.plan(cluster, target, Steps(), accept_loss=accept_loss)
-    shown = plan.recovery.remarks
-    for remark in shown:
-        warn(remark, None)
-    if dry_run:
-        OUT.print(f"plan: {plan}", soft_wrap=True)
-        return
-    if not yes:
-        ERR.print(f"{str(plan)[0].upper()}{str(plan)[1:]}.", soft_wrap=True)
-        confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
-    restoring = operation.Restoring(cluster, plan)
-    try:
-        assessment = restoring.run(Steps(), consent(yes=yes))
-    except KeyboardInterrupt:
-        ERR.print(f"\n{restoring.interrupted}", style="yellow", soft_wrap=True)
-        raise
-    print_result(plan.recovery, shown=shown)
-    if old := restoring.old_data:
-        OUT.print(old, soft_wrap=True)
-    show_started(cluster, assessment, as_json=False)  # its exit code is that of the status
-
-
 def copy(
     ctx: typer.Context,
-    directory: Annotated[Path, typer.Argument(metavar="FOLDER", help="Of the new project; empty or missing.")],
-    name: Annotated[str | None, typer.Option("--name", help="Of the new cluster; default: that of the folder.")] = None,
+    directory: Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the new project; empty or missing.")],
+    name: Annotated[
+        str | None, typer.Option("--name", help="Name of the new cluster; default: the folder's name.")
+    ] = None,
     first_port: Annotated[
-        int | None, typer.Option("--first-port", min=1, max=65535, help="Of its first node; default: a free one.")
+        int | None, typer.Option("--first-port", min=1, max=65535, help="Port of the first node; default: a free one.")
     ] = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
@@ -279,8 +132,8 @@ def copy(
     from haop.project import guard_hold, locks
 
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
-    where, wishes = folder(ctx) / directory, InitOptions(name=name, first_port=first_port)
-    cluster, recovery = operation.create(open_cluster(ctx), where, wishes, request, Steps(), offsite=offsite)
+    where, options = folder(ctx) / directory, InitOptions(name=name, first_port=first_port)
+    cluster, recovery = operation.create(open_cluster(ctx), where, options, request, Steps(), offsite=offsite)
     with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
         assessment = up(cluster, Steps(), lambda _: True)
     restore_options.print_result(recovery, as_json=as_json)
@@ -291,3 +144,153 @@ def copy(
             f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes", soft_wrap=True
         )
     show_started(cluster, assessment, as_json=as_json)
+
+
+def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:
+    from haop.backup import restore as operation
+    from haop.cli.commands.cluster import consent, show_started
+    from haop.cli.output.console import ERR, OUT, Steps, warn
+
+    plan = operation.plan(cluster, target, Steps(), accept_loss=accept_loss)
+    shown = plan.recovery.remarks
+    for remark in shown:
+        warn(remark, None)
+    if dry_run:
+        OUT.print(f"plan: {plan}", soft_wrap=True)
+        return
+    if not yes:
+        ERR.print(f"{str(plan)[0].upper()}{str(plan)[1:]}.", soft_wrap=True)
+        confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
+    restoring = operation.Restoring(cluster, plan)
+    try:
+        assessment = restoring.run(Steps(), consent(yes=yes))
+    except KeyboardInterrupt:
+        ERR.print(f"\n{restoring.interrupted}", style="yellow", soft_wrap=True)
+        raise
+    print_result(plan.recovery, shown=shown)
+    if old := restoring.old_data:
+        OUT.print(old, soft_wrap=True)
+    show_started(cluster, assessment, as_json=False)  # its exit code is that of the status
+
+
+def _parse_selection(tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str) -> "Wish":
+    """The tables and schemas that these options select; `default` is the application's database.
+
+    Raises:
+        Refused: nothing is named, a name is invalid, or a schema is a system schema.
+    """
+    from haop.backup.tables import Wish
+    from haop.errors import Refused
+
+    if not tables and not schemas:
+        raise Refused("--database needs --table or --schema", hint="for all of a database, name each of its schemas")
+    for text in (*tables, *schemas, default if database is None else database):
+        if not text or re.search("[\0\ud800-\udfff]", text):
+            raise Refused(f"{text!r} is no name", hint="a name is not empty, and is valid UTF-8")
+    selection = Wish(
+        [*dict.fromkeys(map(_parse_table_name, tables))],
+        [*dict.fromkeys(map(_parse_schema_name, schemas))],
+        database or default,
+    )
+    for schema in (*(schema for schema, _ in selection.tables), *selection.schemas):
+        if schema.startswith("pg_") or schema == "information_schema":
+            raise Refused(f"{schema} is a system schema", hint="it is restored only with the whole cluster")
+    return selection
+
+
+def _restore_tables(
+    cluster: "Cluster", target: "Target", selection: "Wish", *, accept_loss: bool, dry_run: bool
+) -> None:
+    """Restore the selection; print what was restored, what was left out, and the next steps."""
+    from haop.backup import tables
+    from haop.backup.recovery import Recovery
+    from haop.cli.output.console import OUT, Steps, warn
+
+    tables.destination(cluster, selection)
+    recovery = Recovery.of_running(cluster, target, Steps(), accept_loss=accept_loss)
+    shown = recovery.remarks
+    for remark in shown:
+        warn(remark, None)
+    is_other_database = selection.database != cluster.project.spec.database
+    if dry_run:
+        choice = recovery.choice
+        what = f"{selection} of the database {selection.database}" if is_other_database else selection
+        OUT.print(f"plan: copy {what} from {choice.summary}, with backup {choice.backup.id}", soft_wrap=True)
+        return
+    restored = tables.execute(cluster, recovery, selection, Steps())
+    where = [f"  in the database {selection.database}, owned by {restored.owner}"] if is_other_database else []
+    rows = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
+    for line in (*rows, *where, *_contents(restored), *_next_steps(restored)):
+        OUT.print(line, soft_wrap=True, emoji=False)
+    print_result(recovery, shown=shown)
+
+
+def _parse_table_name(text: str) -> tuple[str, str]:
+    """Schema and name of a table; both may be quoted as in SQL.
+
+    >>> _parse_table_name("orders"), _parse_table_name('app."What is.it"')
+    (('public', 'orders'), ('app', 'What is.it'))
+
+    Raises:
+        Refused: the text is not a valid name.
+    """
+    from haop.errors import Refused
+
+    if not 1 <= len(parts := _split_identifier(text)) <= 2:
+        raise Refused(f"{text!r} is no name of a table", hint='as in SQL: orders, app.orders, app."Orders"')
+    return ("public", parts[0]) if len(parts) == 1 else (parts[0], parts[1])
+
+
+def _parse_schema_name(text: str) -> str:
+    """The name of a schema, which may be quoted as in SQL.
+
+    Raises:
+        Refused: the text is not a valid name.
+    """
+    from haop.errors import Refused
+
+    if len(parts := _split_identifier(text)) != 1:
+        raise Refused(f"{text!r} is no name of a schema", hint='as in SQL: app, "My App"')
+    return parts[0]
+
+
+def _split_identifier(text: str) -> list[str]:
+    """The names between the dots; none if the text is anything else."""
+    parts = [quoted.replace('""', '"') or plain for quoted, plain in _PART.findall(text)]
+    return parts if _PART.sub("x", text) == ".".join("x" * len(parts)) else []
+
+
+def _contents(restored: "Restored") -> list[str]:
+    manifest = restored.manifest
+    others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
+    words = {"ROUTINE": "function"}
+    lists = {
+        "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
+        "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
+        "unchanged, so today's are used": manifest.reused,
+        **{f"not restored: {kind}": names for kind, names in restored.left_out.items()},
+    }
+    return [f"  {title}: {_abbreviate(names)}" for title, names in lists.items() if names]
+
+
+def _next_steps(restored: "Restored") -> list[str]:
+    move_back, schemas = restored.way_back, ", ".join(restored.manifest.schemas)
+    lines = []
+    if move_back.statements:
+        subjects = _abbreviate([f"{each.home}.{each.name}" for each in move_back.subjects], limit=3)
+        words = "is gone, move it" if len(move_back.subjects) == 1 else "are gone, move them"
+        lines.append(f"  if {subjects} {words} back:   {' '.join(move_back.statements)}")
+    if move_back.renamed:
+        lines.append(f"  that line renames, because the names are taken: {_abbreviate(move_back.renamed)}")
+    if move_back.stuck:
+        lines.append(
+            f"  after that move, keep {schemas}: it has operators whose names are taken: {_abbreviate(move_back.stuck)}"
+        )
+    if (role := restored.owner) in restored.manifest.schemas:
+        statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"
+        lines.append(f"  {role} is a new role without login; to choose the owner:  {statements}")
+    return [*lines, f"  when you have what you need:  DROP SCHEMA {schemas} CASCADE;"]
+
+
+def _abbreviate(names: Sequence[str], limit: int = _NAMES_SHOWN) -> str:
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")

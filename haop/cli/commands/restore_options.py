@@ -1,4 +1,4 @@
-"""The options that say what to restore, and the result: for `restore`, `up --from-backup` and `copy`."""
+"""The recovery target options, and the printed result, of `restore`, `up --from-backup` and `copy`."""
 
 import sys
 from datetime import datetime
@@ -17,32 +17,20 @@ if TYPE_CHECKING:
     from haop.backup.recovery import Recovery
     from haop.backup.repository import Line
 
-_NAMED = "Of a haop restore-point, the newest of that name; or of a backup."
-_ACCEPT = "If WAL is damaged or missing, restore what comes before it."
-_LINE = "If several clusters have written to the backups: which one to restore."
+_NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
+_ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
+_LINE_HELP = "If several clusters have written to the backups: which one to restore."
 TimeOption = Annotated[
     str | None, typer.Option("--to-time", metavar="TIME", help="As 2026-01-31 12:00:00, in this machine's time zone.")
 ]
-NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAMED)]
+NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
-AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT)]
-LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE)]
-
-
-def parse_time(text: str) -> datetime:
-    """A time as people write it and as haop prints it; without a zone, that of this machine.
-
-    Raises:
-        ValueError: it is none.
-    """
-    rest, _, zone = text.strip().rpartition(" ")
-    if zone in {"UTC", "GMT", "Z"}:
-        return datetime.fromisoformat(f"{rest}+00:00")
-    return datetime.fromisoformat(text.strip()).astimezone()
+AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS_HELP)]
+LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE_HELP)]
 
 
 def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest: bool) -> "Target":
-    """The target of these options.
+    """The recovery target of these options.
 
     Raises:
         Refused: not exactly one was given, or it cannot be read.
@@ -57,7 +45,7 @@ def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest:
         several = " Several were given." if len(given) + latest > 1 else ""
         raise Refused(f"restore to which moment?{several}", hint=hint)
     try:
-        return Target(parse_time(time) if time else None, Lsn.parse(lsn) if lsn else None, name)
+        return Target(_parse_time(time) if time else None, Lsn.parse(lsn) if lsn else None, name)
     except (ValueError, OverflowError) as error:
         times = '--to-time "2026-01-31 12:00:00"; a zone is UTC or an offset, as in "2026-01-31 12:00:00+01:00"'
         hint = times if time else "--to-lsn 0/3000148"
@@ -67,7 +55,7 @@ def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest:
 def request(
     time: str | None, name: str | None, lsn: str | None, line: str | None, *, accept_loss: bool, yes: bool
 ) -> "Request":
-    """What a new cluster is to begin with; without a target, the latest state."""
+    """The restore request for a new cluster; without a target, the latest state."""
     from haop.backup.from_backup import Request
 
     target = parse_target(time, name, lsn, latest=(time, name, lsn) == (None, None, None))
@@ -80,22 +68,45 @@ def request(
     )
 
 
-def _confirm(doubt: str, *, yes: bool) -> bool:
+def print_result(recovery: "Recovery", *, as_json: bool = False, shown: "Sequence[str]" = ()) -> None:
+    """Print what was restored, and the recovery's warnings that are not in `shown`."""
+    from haop.cli.output.console import ERR, OUT, warn
+
+    for remark in recovery.remarks:
+        if remark not in shown:
+            warn(remark, None)
+    choice = recovery.choice
+    (ERR if as_json else OUT).print(f"restored {choice.summary}, from backup {choice.backup.id}", soft_wrap=True)
+
+
+def _parse_time(text: str) -> datetime:
+    """Parse a time in ISO format or as haop prints it; the default time zone is this machine's.
+
+    Raises:
+        ValueError: the text is not a time.
+    """
+    rest, _, zone = text.strip().rpartition(" ")
+    if zone in {"UTC", "GMT", "Z"}:
+        return datetime.fromisoformat(f"{rest}+00:00")
+    return datetime.fromisoformat(text.strip()).astimezone()
+
+
+def _confirm(warning: str, *, yes: bool) -> bool:
     from haop.cli.output.console import warn
 
-    warn(doubt, None)
+    warn(warning, None)
     return yes or (sys.stdin.isatty() and typer.confirm("Restore until that commit?", err=True))
 
 
-def _ask_line(found: "Sequence[Line]", *, yes: bool) -> "Line":
-    """Show the lines, and ask. --yes answers only if one of them has clearly outlived the others."""
+def _ask_line(lines: "Sequence[Line]", *, yes: bool) -> "Line":
+    """Ask which cluster's line of backups to restore. --yes chooses only one that began first and ended last."""
     from haop.backup.repository import obvious
     from haop.cli.output.console import ERR
 
-    ERR.print(f"{len(found)} clusters have written to these backups:", style="yellow")
-    for line in found:
+    ERR.print(f"{len(lines)} clusters have written to these backups:", style="yellow")
+    for line in lines:
         ERR.print(f"  {line}", soft_wrap=True)
-    by_name, likely = {line.name: line for line in found}, obvious(found)
+    by_name, likely = {line.name: line for line in lines}, obvious(lines)
     if yes and likely:
         ERR.print(f"restoring {likely.name}: it was there first, and has the last commit", soft_wrap=True)
         return likely
@@ -107,14 +118,3 @@ def _ask_line(found: "Sequence[Line]", *, yes: bool) -> "Line":
     if typed not in by_name:
         raise Refused(f"there is no line {typed!r}; nothing was changed", hint=f"lines: {', '.join(by_name)}")
     return by_name[typed]
-
-
-def print_result(recovery: "Recovery", *, as_json: bool = False, shown: "Sequence[str]" = ()) -> None:
-    """What was restored, and what was wrong on the way, unless that was shown before."""
-    from haop.cli.output.console import ERR, OUT, warn
-
-    for remark in recovery.remarks:
-        if remark not in shown:
-            warn(remark, None)
-    choice = recovery.choice
-    (ERR if as_json else OUT).print(f"restored {choice.summary}, from backup {choice.backup.id}", soft_wrap=True)

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command()(switchover)
     app.command()(failover)
     app.command()(rejoin)
@@ -112,7 +111,7 @@ def failover(
     plan = operation.plan(cluster, to, accept_loss=accept_loss)
     summary = _summary(plan)
     if not dry_run:
-        _ask(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
+        _confirm_failover(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         plan = operation.execute(cluster, to, _event_printer(), accept_loss=accept_loss, without=plan.without)
     if as_json:
         print_json(
@@ -122,7 +121,7 @@ def failover(
                 "new_primary": plan.node,
                 "fence": plan.fence,
                 "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
-                "salvaged": [_salvage(each) for each in plan.salvaged],
+                "salvaged": [_salvage_document(each) for each in plan.salvaged],
             }
         )
     else:
@@ -130,47 +129,6 @@ def failover(
             OUT.print(line, soft_wrap=True)
     if not plan.complete:
         raise typer.Exit(3)
-
-
-def _ask(plan: "Promotion", question: str, *, assume: bool) -> None:
-    if plan.without:
-        lost = " or ".join(plan.without)
-        confirm_in_person(f"If {lost} runs, or ever starts with its data, two nodes accept writes. {question}")
-    else:
-        confirm(question, assume=assume)
-
-
-def _next_steps(plan: "Promotion") -> list[str]:
-    """What was salvaged, and the command that makes each fenced node a standby."""
-    damaged = {each.node for each in plan.salvaged if each.damaged}
-    commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
-    return [*plan.told] + [f"make {node} a standby: haop {command} {node}" for node, command in commands.items()]
-
-
-def _summary(plan: "Promotion") -> str:
-    if plan.reinstated:
-        return f"make {plan.node} primary again, without the writes of later primaries"
-    if plan.without:
-        return f"give up {' and '.join(plan.without)}, then promote {plan.node}"
-    standby, sooner = plan.node, plan.ready_sooner
-    if sooner:
-        standby = f"{sooner}, or {plan.node} if {sooner} lacks WAL after salvage"
-    return f"fence {', '.join(plan.fence)}, then promote {standby}" if plan.fence else f"promote {standby}"
-
-
-def _salvage(salvage: "Salvage") -> dict[str, object]:
-    return {
-        "node": salvage.node,
-        "from_lsn": str(salvage.begin),
-        "to_lsn": str(salvage.reached),
-        "bytes": salvage.bytes,
-        "seconds": salvage.seconds,
-        "complete": salvage.complete,
-        "missing_bytes": salvage.missing_bytes,
-        "missing_from_lsn": None if salvage.complete else str(salvage.reached),
-        "missing_to_lsn": None if salvage.complete or not salvage.end else str(salvage.end),
-        "trouble": salvage.trouble,
-    }
 
 
 def rejoin(
@@ -182,8 +140,8 @@ def rejoin(
 ) -> None:
     """Make a former primary a standby; rewind its data if needed.
 
-    The WAL that a rewind discards is kept in .haop/salvage/. If the node cannot be rewound, haop tells you to clone it
-    again: haop rebuild NODE.
+    The WAL that a rewind discards is kept in .haop/salvage/. If the node cannot be rewound, clone it again:
+    haop rebuild NODE.
 
     \b
     Exit codes: 0 the node is streaming, 2 it is the primary, 4 there is no primary to follow.
@@ -214,20 +172,6 @@ def rejoin(
         )
     else:
         OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
-
-
-def _event_printer() -> "Note":
-    """Prints each event on standard error, with the seconds since the start of the command."""
-    from rich.text import Text
-
-    from haop.cli.output.console import ERR
-
-    begun = time.monotonic()
-
-    def print_event(event: str, node: str) -> None:
-        ERR.print(Text.assemble((f"+{time.monotonic() - begun:.2f}", "dim"), f" {node} {event}"))
-
-    return print_event
 
 
 def rebuild(
@@ -269,7 +213,7 @@ def rebuild(
         try:
             decision = operation.rebuild(cluster, node, Steps(), seed=seed_standby if from_backup else None)
         except KeyboardInterrupt:
-            ERR.print(f"\nunless it is a standby again, {node} has the data of before: haop status", style="yellow")
+            ERR.print(f"\nunless it is a standby again, {node} still has its old data: haop status", style="yellow")
             raise
     if as_json:
         print_json(
@@ -283,3 +227,58 @@ def rebuild(
         )
     else:
         OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
+
+
+def _confirm_failover(plan: "Promotion", question: str, *, assume: bool) -> None:
+    if plan.without:
+        lost = " or ".join(plan.without)
+        confirm_in_person(f"If {lost} runs, or ever starts with its data, two nodes accept writes. {question}")
+    else:
+        confirm(question, assume=assume)
+
+
+def _next_steps(plan: "Promotion") -> list[str]:
+    """What was salvaged, and the command that makes each fenced node a standby."""
+    damaged = {each.node for each in plan.salvaged if each.damaged}
+    commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
+    return [*plan.told] + [f"make {node} a standby: haop {command} {node}" for node, command in commands.items()]
+
+
+def _summary(plan: "Promotion") -> str:
+    if plan.reinstated:
+        return f"make {plan.node} primary again, without the writes of later primaries"
+    if plan.without:
+        return f"give up {' and '.join(plan.without)}, then promote {plan.node}"
+    standby, sooner = plan.node, plan.ready_sooner
+    if sooner:
+        standby = f"{sooner}, or {plan.node} if {sooner} lacks WAL after salvage"
+    return f"fence {', '.join(plan.fence)}, then promote {standby}" if plan.fence else f"promote {standby}"
+
+
+def _salvage_document(salvage: "Salvage") -> dict[str, object]:
+    return {
+        "node": salvage.node,
+        "from_lsn": str(salvage.begin),
+        "to_lsn": str(salvage.reached),
+        "bytes": salvage.bytes,
+        "seconds": salvage.seconds,
+        "complete": salvage.complete,
+        "missing_bytes": salvage.missing_bytes,
+        "missing_from_lsn": None if salvage.complete else str(salvage.reached),
+        "missing_to_lsn": None if salvage.complete or not salvage.end else str(salvage.end),
+        "trouble": salvage.trouble,
+    }
+
+
+def _event_printer() -> "Note":
+    """Prints each event on standard error, with the seconds since the start of the command."""
+    from rich.text import Text
+
+    from haop.cli.output.console import ERR
+
+    started = time.monotonic()
+
+    def print_event(event: str, node: str) -> None:
+        ERR.print(Text.assemble((f"+{time.monotonic() - started:.2f}", "dim"), f" {node} {event}"))
+
+    return print_event

@@ -7,7 +7,7 @@ import typer
 from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
 
 if TYPE_CHECKING:
-    from haop.operations.salvage import Kept
+    from haop.operations.salvage import DiscardedWal
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -36,19 +36,19 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from haop.operations import salvage
 
     project = load_project(ctx)
-    kept, total = salvage.listed(project), salvage.size(project)
+    kept, total = salvage.list_folders(project), salvage.size(project)
     if as_json:
         console.print_json(
             {
                 "schema": "haop.salvage/1",
                 "bytes": total,
                 "limit_bytes": salvage.LIMIT,
-                "kept": [{**asdict(each), "kept_at": each.kept_at.isoformat()} for each in kept],
+                "kept": [{**asdict(wal), "kept_at": wal.kept_at.isoformat()} for wal in kept],
             }
         )
         return
-    for each in kept:
-        console.OUT.print(_description(each), soft_wrap=True)
+    for wal in kept:
+        console.OUT.print(_description(wal), soft_wrap=True)
     console.OUT.print(f"{len(kept)} folder{'' if len(kept) == 1 else 's'}, {size(total)} in .haop/salvage")
 
 
@@ -79,16 +79,16 @@ def remove(
     project = open_cluster(ctx, changing="salvage remove", guarded=True).project
     if bool(names) == bool(older):
         raise Refused("give either names or --older", hint="haop salvage list")
-    kept = salvage.chosen(project, names) if names else _older(salvage.listed(project), older or "")
+    kept = salvage.select_folders(project, names) if names else _older(salvage.list_folders(project), older or "")
     if kept:
-        descriptions = "".join(f"\n{_description(each)}" for each in kept)
+        descriptions = "".join(f"\n{_description(wal)}" for wal in kept)
         confirm(f"Delete permanently:{descriptions}\nContinue?", assume=yes)
         salvage.remove(project, kept)
-    deleted, left = size(sum(each.bytes for each in kept)), size(salvage.size(project))
+    deleted, left = size(sum(wal.bytes for wal in kept)), size(salvage.size(project))
     OUT.print(f"deleted {len(kept)} folder{'' if len(kept) == 1 else 's'}, {deleted}; {left} left in .haop/salvage")
 
 
-def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
+def _older(kept: "tuple[DiscardedWal, ...]", text: str) -> "tuple[DiscardedWal, ...]":
     from datetime import UTC, datetime, timedelta
 
     from haop.cli.output.console import warn
@@ -101,15 +101,15 @@ def _older(kept: "tuple[Kept, ...]", text: str) -> "tuple[Kept, ...]":
         before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
     except (ValueError, OverflowError) as error:
         raise Refused(f"--older: expected an age such as 12h, 90d or 6mo, not {text!r}") from error
-    return tuple(each for each in kept if each.kept_at < before)
+    return tuple(wal for wal in kept if wal.kept_at < before)
 
 
-def _description(each: "Kept") -> str:
+def _description(wal: "DiscardedWal") -> str:
     from datetime import UTC, datetime
 
     from haop.model.text import elapsed, size
 
     origin = "origin unknown: meta.json is missing or unreadable"
-    if each.node:
-        origin = f"WAL that only {each.node} had: {each.from_lsn} to {each.to_lsn} on timeline {each.timeline}"
-    return f"{each.name}\n  {origin}\n  {size(each.bytes)}, kept {elapsed(each.kept_at, datetime.now(UTC))} ago"
+    if wal.node:
+        origin = f"WAL that only {wal.node} had: {wal.from_lsn} to {wal.to_lsn} on timeline {wal.timeline}"
+    return f"{wal.name}\n  {origin}\n  {size(wal.bytes)}, kept {elapsed(wal.kept_at, datetime.now(UTC))} ago"

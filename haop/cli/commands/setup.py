@@ -9,10 +9,10 @@ import typer
 from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster
 
 if TYPE_CHECKING:
-    from haop.operations.init import Initialised
+    from haop.operations.init import InitResult
     from haop.project import Project
 
-ADMITS = (
+ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
 )
 
@@ -32,7 +32,6 @@ HostOption = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command()(init)
     app.command()(join)
     app.command()(render)
@@ -74,7 +73,7 @@ def init(
     from haop.cli.output.console import OUT
     from haop.operations.init import InitOptions, initialise
 
-    wishes = InitOptions(
+    options = InitOptions(
         name=name,
         nodes=nodes,
         postgres=postgres,
@@ -86,27 +85,14 @@ def init(
         bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         hosts=tuple(host or ()),
     )
-    where = (folder(ctx) / directory).resolve()
-    become_owner(where)
-    result = initialise(where, wishes)
-    if not result.made:
+    root = (folder(ctx) / directory).resolve()
+    become_owner(root)
+    result = initialise(root, options)
+    if not result.created:
         OUT.print(f"{result.project.root} is already a project; nothing changed")
         return
     _print_summary(result)
-    OUT.print("settings: haop.toml; passwords: .env; next: " + _next(directory))
-
-
-def _print_summary(result: "Initialised") -> None:
-    from haop.cli.output.console import OUT
-
-    root, spec = result.project.root, result.project.spec
-    ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
-    OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
-    if spec.hosts and len(spec.hosts.machines) > 1:
-        OUT.print(ADMITS, soft_wrap=True)
-    if result.why:
-        OUT.print(f"runtime {spec.runtime}: {result.why}", soft_wrap=True)
-    warn_of_git(result.project)
+    OUT.print("settings: haop.toml; passwords: .env; next: " + _next_command(directory))
 
 
 def join(ctx: typer.Context) -> None:
@@ -158,7 +144,7 @@ def render(
         raise typer.Exit(3)
 
 
-def warn_of_git(project: "Project") -> None:
+def warn_about_git_clean(project: "Project") -> None:
     """Warn that `git clean -x` deletes passwords and data; printed by `init` and by the first `up`."""
     from haop.cli.output.console import ERR
 
@@ -176,5 +162,18 @@ def warn_of_git(project: "Project") -> None:
         )
 
 
-def _next(directory: Path) -> str:
+def _print_summary(result: "InitResult") -> None:
+    from haop.cli.output.console import OUT
+
+    root, spec = result.project.root, result.project.spec
+    ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
+    OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
+    if spec.hosts and len(spec.hosts.machines) > 1:
+        OUT.print(ALLOW_REMARK, soft_wrap=True)
+    if result.runtime_reason:
+        OUT.print(f"runtime {spec.runtime}: {result.runtime_reason}", soft_wrap=True)
+    warn_about_git_clean(result.project)
+
+
+def _next_command(directory: Path) -> str:
     return "haop up" if directory == Path() else f"cd {quote(str(directory))} && haop up"

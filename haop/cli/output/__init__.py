@@ -1,1 +1,1 @@
-"""Terminal output: the consoles, progress, and the tables and JSON of each command."""
+"""Terminal output: the consoles, progress, and the tables and JSON of each command. Begin with `console.py`."""

@@ -53,7 +53,7 @@ def check_document(spec: ClusterSpec, checked: Checked) -> dict[str, Any]:
 
 
 def no_primary_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]:
-    """The same without a primary: the findings, and no checks."""
+    """`haop check --json` without a primary: the findings, and no checks."""
     return {
         "schema": "haop.check/1",
         "cluster": spec.name,

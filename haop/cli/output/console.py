@@ -29,16 +29,15 @@ class _SafeConsole(Console):
     """Escapes control characters and markup: the text contains names from the database."""
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Escape each segment that rich draws."""
         for text, style, control in super().render(renderable, options):
             yield Segment(text if control else escape_controls(text), style, control)
 
 
 class _ProgressConsole(_SafeConsole):
-    """Continues when its reader is gone: progress is not worth aborting a command for."""
+    """Ignores a broken pipe: lost progress output must not abort a command."""
 
     def on_broken_pipe(self) -> None:
-        """Discard the rest."""
+        """Discard all further output."""
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
 
 
@@ -54,7 +53,7 @@ def start_following() -> None:
         sys.stdout.reconfigure(line_buffering=True)
     if not sys.stdout.isatty():  # a closed terminal sends SIGHUP
         poll = select.poll()
-        poll.register(sys.stdout, 0)  # an error and a closed pipe are reported without being asked for
+        poll.register(sys.stdout, 0)  # an error and a closed pipe are reported even with an empty event mask
         threading.Thread(target=lambda: poll.poll() and os._exit(0), daemon=True, name="reader").start()
 
 
@@ -75,7 +74,7 @@ def print_line(document: Any) -> None:
 
 
 def print_log(line: LogLine, colour: str, times: int = 1) -> None:
-    """Print a log entry, and how often it is there; its continued lines are indented."""
+    """Print a log entry and its repeat count; continuation lines are indented."""
     style = {"warning": "yellow", "error": "red", "fatal": "bold red", "panic": "bold red"}.get(line.level, "")
     when = line.at.astimezone().strftime("%H:%M:%S.%f")[:-3]
     client, (first, *more) = f" {line.client}:" if line.client else "", line.message.splitlines() or [""]
@@ -110,38 +109,37 @@ class Steps:
 
     @contextmanager
     def step(self, title: str) -> Iterator[Callable[[str], None]]:
-        """Show a step."""
-        begun, live = self._monotonic(), self._console.is_interactive
+        started, live = self._monotonic(), self._console.is_interactive
         done, failed = ("✓", "✗") if live else ("ok", "failed")
         details: deque[str] = deque(maxlen=1)
         try:
-            with self._spinner(title, begun, details) if live else self._reminder(title, begun, details):
+            with self._spinner(title, started, details) if live else self._reminder(title, started, details):
                 yield details.append
         except BaseException:
-            self._print(failed, "red", title, begun)
+            self._print(failed, "red", title, started)
             raise
-        self._print(done, "green", title, begun)
+        self._print(done, "green", title, started)
 
-    def _spinner(self, title: str, begun: float, details: deque[str]) -> Live:
+    def _spinner(self, title: str, started: float, details: deque[str]) -> Live:
         spinner = Spinner("dots", text=title)
 
         def tick() -> Spinner:
             """The text wraps instead of being cut: a cut number would be a wrong number."""
-            seconds = self._monotonic() - begun
+            seconds = self._monotonic() - started
             detail = f"  {details[0]}" if details else ""
             spinner.update(text=Text.assemble(title, (f"  {seconds:.1f} s{detail}", "dim") if seconds > 1 else ""))
             return spinner
 
         return Live(console=self._console, transient=True, refresh_per_second=12, get_renderable=tick)
 
-    def _reminder(self, title: str, begun: float, details: deque[str]) -> AbstractContextManager[None]:
+    def _reminder(self, title: str, started: float, details: deque[str]) -> AbstractContextManager[None]:
         def remind() -> None:
-            self._print("...", "dim", title, begun, details[0] if details else "")
+            self._print("...", "dim", title, started, details[0] if details else "")
 
         return meanwhile(remind, itertools.repeat(self._every), name=f"progress of {title}")
 
-    def _print(self, mark: str, style: str, title: str, begun: float, detail: str = "") -> None:
-        duration = (f"{self._monotonic() - begun:.2f} s", "dim")
+    def _print(self, mark: str, style: str, title: str, started: float, detail: str = "") -> None:
+        duration = (f"{self._monotonic() - started:.2f} s", "dim")
         line = Text.assemble((mark, style), f" {title}  ", duration, f"  {detail}" if detail else "")
-        with suppress(OSError):  # a full disk below redirected output must not stop the command
+        with suppress(OSError):  # output redirected to a full disk must not stop the command
             self._console.print(line, soft_wrap=not self._console.is_interactive)

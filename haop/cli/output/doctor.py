@@ -1,4 +1,4 @@
-"""An examination becomes what rich draws, or JSON. Pure."""
+"""The result of `haop doctor`, as text or as JSON. Pure."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -37,14 +37,14 @@ def report(examination: Examination) -> RenderableType:
 
 
 def firewall(examination: Examination) -> Iterator[str]:
-    """The rules of the hosts, as plain lines for a shell."""
+    """The firewall rules of the hosts, as plain lines for a shell."""
     for rules in examination.facts.firewall:
         yield f"\n# Firewall of {', '.join(rules.hosts)}: run this as root. Other firewalls must admit the same."
         yield rules.script
 
 
-def treated(done: Treated) -> Text:
-    """A line for each fix."""
+def fix_line(done: Treated) -> Text:
+    """One line with a fix and its outcome."""
     style = {"done": "green", "declined": "yellow"}.get(done.outcome, "red")
     outcome = "skipped: needs --yes" if done.outcome == "declined" else done.outcome
     return Text.assemble("fix  ", done.fix.title, ": ", (outcome, style))
@@ -96,7 +96,7 @@ def _gaps(examination: Examination) -> Iterator[RenderableType]:
         for gap in diagnosis.gaps:
             reasons[gap].append(diagnosis.code)
     for reason, codes in reasons.items():
-        which = ", ".join(codes) if len(codes) <= 4 else _counted(len(codes), "check")
+        which = ", ".join(codes) if len(codes) <= 4 else _plural(len(codes), "check")
         yield Text.assemble(f"  {one_line(reason)} ", (f"({which})", "dim"))
 
 
@@ -107,10 +107,10 @@ def _summary(examination: Examination) -> Text:
     incomplete = f"; {len(skipped)} not examined:" if skipped else "; some checks are incomplete:"
     style = "bold red" if errors else "bold yellow" if warnings or skipped else "bold green"
     return Text.assemble(
-        (f"{_counted(errors, 'error')}, {_counted(warnings, 'warning')}", style),
-        f"; {_counted(len(examination.ended(Outcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
+        (f"{_plural(errors, 'error')}, {_plural(warnings, 'warning')}", style),
+        f"; {_plural(len(examination.ended(Outcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
     )
 
 
-def _counted(count: int, word: str) -> str:
+def _plural(count: int, word: str) -> str:
     return f"{count} {word}{'' if count == 1 else 's'}"

@@ -34,33 +34,37 @@ class FittedTable:
         self.rows.append(cells)
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Draw the table for rich: headings of several words are broken first, then columns are dropped."""
+        """Draw the table for rich: multi-word headings are wrapped first, then columns are dropped."""
         shown = list(range(len(self.columns)))
-        broken = self._width(shown, broken=False) > options.max_width
+        wrap_headings = self._width(shown, wrap_headings=False) > options.max_width
         for index in sorted((i for i in shown if self.columns[i].drop_order), key=lambda i: self.columns[i].drop_order):
-            if self._width(shown, broken=broken) <= options.max_width:
+            if self._width(shown, wrap_headings=wrap_headings) <= options.max_width:
                 break
             shown.remove(index)
-        yield self._table(shown, broken=broken, fits=self._width(shown, broken=broken) <= options.max_width)
+        yield self._table(
+            shown,
+            wrap_headings=wrap_headings,
+            fits=self._width(shown, wrap_headings=wrap_headings) <= options.max_width,
+        )
 
-    def _heading(self, index: int, *, broken: bool) -> str:
+    def _heading(self, index: int, *, wrap_headings: bool) -> str:
         heading = self.columns[index].heading
-        return heading.replace(" ", "\n") if broken else heading
+        return heading.replace(" ", "\n") if wrap_headings else heading
 
-    def _width(self, shown: Sequence[int], *, broken: bool) -> int:
+    def _width(self, shown: Sequence[int], *, wrap_headings: bool) -> int:
         def width(index: int) -> int:
-            cells = [self._heading(index, broken=broken), *(str(row[index]) for row in self.rows)]
+            cells = [self._heading(index, wrap_headings=wrap_headings), *(str(row[index]) for row in self.rows)]
             longest = max(cell_len(line) for cell in cells for line in cell.splitlines() or [""])
             return min(longest, _WRAPPED_WIDTH) if self.columns[index].wraps else longest
 
-        return sum(width(index) + 2 for index in shown) + 1  # its padding and the box's blank, and one at the left
+        return sum(width(index) + 2 for index in shown) + 1  # padding and separator of each column; left margin
 
-    def _table(self, shown: Sequence[int], *, broken: bool, fits: bool) -> Table:
+    def _table(self, shown: Sequence[int], *, wrap_headings: bool, fits: bool) -> Table:
         table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
         for index in shown:
             column = self.columns[index]
             table.add_column(
-                self._heading(index, broken=broken),
+                self._heading(index, wrap_headings=wrap_headings),
                 justify="right" if column.numeric else "left",
                 overflow="fold",
                 no_wrap=fits and not column.wraps,

@@ -1,4 +1,4 @@
-"""The cluster's status and findings, as rich draws them or as JSON. Pure."""
+"""The cluster's status and findings, as text or as JSON. Pure."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
@@ -33,10 +33,10 @@ NODE_COLOURS = (
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
-    """The cluster line, the table of nodes, the other services, the findings."""
-    addons = _addons(spec, assessment)
+    """The cluster line, the table of nodes, the sidecars, the findings."""
+    sidecars = _sidecars(spec, assessment)
     return Group(
-        _cluster_line(spec, assessment), _nodes(spec, assessment), *addons, *map(_finding, assessment.findings)
+        _cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(_finding, assessment.findings)
     )
 
 
@@ -65,11 +65,11 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
             {
                 "name": name,
                 "port": spec.sidecars[name].port,
-                "service": str(addon.state),
-                "image": addon.image,
-                "remark": addon.remark,
+                "service": str(sidecar.state),
+                "image": sidecar.image,
+                "remark": sidecar.remark,
             }
-            for name, addon in assessment.addons.items()
+            for name, sidecar in assessment.addons.items()
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
         "findings": findings_document(assessment.findings),
@@ -77,12 +77,12 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
 
 
 def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
-    observed, word = assessment.status, assessment.health
-    verb = " is " if word in HEALTH_STYLES else " has "
+    observed, health = assessment.status, assessment.health
+    verb = " is " if health in HEALTH_STYLES else " has "
     line = Text.assemble(
         (spec.name, "bold"),
         verb,
-        (str(word), HEALTH_STYLES.get(word, "bold red")),
+        (str(health), HEALTH_STYLES.get(health, "bold red")),
         " · ",
         f"PostgreSQL {_version(assessment, spec)} · {spec.engine} · {spec.runtime} · {spec.durability}",
     )
@@ -97,8 +97,8 @@ def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
     return [asdict(finding) for finding in findings]
 
 
-def _addons(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
-    """The services besides the nodes, and the images."""
+def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
+    """A line for each sidecar, then the images in use."""
     for name, service in assessment.addons.items():
         port = spec.sidecars[name].port
         where = f" on 127.0.0.1:{port}" if port and service.state is State.RUNNING else ""

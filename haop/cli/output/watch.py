@@ -1,4 +1,4 @@
-"""`haop status --watch`: the screen that stays open."""
+"""`haop status --watch`: the live status screen."""
 
 import math
 import os
@@ -33,9 +33,9 @@ from haop.system.clock import SYSTEM_CLOCK
 if TYPE_CHECKING:
     from haop.cluster import Cluster
 
-_PAUSE_SECONDS = 1.0
-_MOMENTS = 60  # of the small charts
-_BESIDE_CHART = 28  # columns for its name and its figure
+_REFRESH_SECONDS = 1.0
+_SAMPLES = 60  # in each sparkline
+_LABEL_COLUMNS = 28  # for the name and the value next to a sparkline
 _OTHER_LINES = 4  # the headings of the log and of the keys
 
 
@@ -45,10 +45,10 @@ class Screen:
     def __init__(self, cluster: "Cluster") -> None:
         self._cluster = cluster
         self._names = [node.name for node in cluster.project.spec.nodes]
-        self._positions = deque[tuple[float, int]](maxlen=_MOMENTS + 1)  # the primary's WAL: when, and its end
-        self._lags = {name: deque[int](maxlen=_MOMENTS) for name in self._names}
+        self._positions = deque[tuple[float, int]](maxlen=_SAMPLES + 1)  # (time, the primary's LSN)
+        self._lags = {name: deque[int](maxlen=_SAMPLES) for name in self._names}
         self._opened: str | None = None  # the node whose log is shown
-        self._sorted = False  # whether those that lag most come first
+        self._sorted = False  # whether the nodes are sorted by lag
 
     def press(self, key: str) -> bool:
         """Act on a key. Returns whether the screen stays open."""
@@ -61,15 +61,19 @@ class Screen:
         self._sorted ^= key == "s"
         return key not in {"q", "\x1b"}
 
-    def draw(self, seen: Snapshot) -> RenderableType:
+    def draw(self, snapshot: Snapshot) -> RenderableType:
         """The whole screen."""
-        self._remember(seen)
-        shown, busy = self._in_order(seen), guard_hold.reason(self._cluster.project)
-        if busy and not seen.paused:  # its command still runs
+        self._add_samples(snapshot)
+        shown, hold_reason = self._ordered(snapshot), guard_hold.reason(self._cluster.project)
+        if hold_reason and not snapshot.paused:  # the command is still running, so it was not interrupted
             shown = replace(shown, findings=tuple(each for each in shown.findings if each.code != "interrupted"))
-        parts = [status.status(seen.spec, shown), *(() if self._opened else self._charts()), self._around(seen, busy)]
-        if busy:
-            parts.insert(0, Text(busy, "yellow"))  # a switchover, say: that is why there is no primary
+        parts = [
+            status.status(snapshot.spec, shown),
+            *(() if self._opened else self._charts()),
+            self._footer(snapshot, hold_reason),
+        ]
+        if hold_reason:
+            parts.insert(0, Text(hold_reason, "yellow"))  # explains a missing primary, as in a switchover
         if self._opened:
             left = OUT.height - sum(len(OUT.render_lines(part)) for part in parts) - _OTHER_LINES
             parts.append(Text(f"\nlog of {self._opened}", "bold"))
@@ -78,44 +82,44 @@ class Screen:
         order = "as in haop.toml" if self._sorted else "sorts by lag"
         return Group(*parts, Text(f"\nlog: {keys} · s {order} · q quits", "dim"))
 
-    def _in_order(self, seen: Snapshot) -> Assessment:
-        """As `haop.toml` has the nodes; or those that do not answer first, then those that lag most."""
+    def _ordered(self, snapshot: Snapshot) -> Assessment:
+        """The nodes in the order of `haop.toml`; if sorted, unreachable nodes first, then by descending lag."""
         if not self._sorted:
-            return seen.assessment
+            return snapshot.assessment
 
         def lag(node: NodeStatus) -> float:
-            return (seen.status.lag_bytes(node) or 0) if isinstance(node, Reachable) else math.inf
+            return (snapshot.status.lag_bytes(node) or 0) if isinstance(node, Reachable) else math.inf
 
-        nodes = tuple(sorted(seen.status.nodes, key=lag, reverse=True))
-        return replace(seen.assessment, status=replace(seen.status, nodes=nodes))
+        nodes = tuple(sorted(snapshot.status.nodes, key=lag, reverse=True))
+        return replace(snapshot.assessment, status=replace(snapshot.status, nodes=nodes))
 
-    def _remember(self, seen: Snapshot) -> None:
-        if primary := seen.status.primary:
+    def _add_samples(self, snapshot: Snapshot) -> None:
+        if primary := snapshot.status.primary:
             self._positions.append((time.monotonic(), primary.server.lsn.position))
-        for node in seen.status.reachable:
-            self._lags[node.name].append(seen.status.lag_bytes(node) or 0)
+        for node in snapshot.status.reachable:
+            self._lags[node.name].append(snapshot.status.lag_bytes(node) or 0)
 
     def _charts(self) -> Iterator[Text]:
         rates = [
             max(0, int((end - begin) / (later - earlier)))
             for (earlier, begin), (later, end) in pairwise(self._positions)
         ]
-        last = slice(-max(OUT.width - _BESIDE_CHART, 1), None)
+        last = slice(-max(OUT.width - _LABEL_COLUMNS, 1), None)
         if rates:
             yield Text.assemble("\nwrites  ", (sparkline(tuple(rates)[last]), "green"), f"  {size(rates[-1])}/s of WAL")
         for name, lags in self._lags.items():
             if any(shown := tuple(lags)[last]):
                 yield Text.assemble(f"lag {name:4}", (sparkline(shown), "yellow"), f"  at most {size(max(shown))}")
 
-    def _around(self, seen: Snapshot, busy: str | None) -> Text:
+    def _footer(self, snapshot: Snapshot, hold_reason: str | None) -> Text:
         """The guard, the backups and the last drill, in one line."""
         now, guard = SYSTEM_CLOCK.now(), process.running_guard(self._cluster.project)
-        doing = "paused" if seen.paused else "not running" if not guard else "waits" if busy else "watches"
-        words = [f"guard {doing}"] if self._cluster.deployment.has_guard else []
-        if seen.closer and (backups := seen.closer.backups):
-            words.append(f"last backup {elapsed(backups.newest, now)} ago" if backups.newest else "no backup yet")
-        words.append(f"last drill {elapsed(seen.drilled_at, now)} ago" if seen.drilled_at else "never drilled")
-        return Text(" · ".join(words), "dim")
+        state = "paused" if snapshot.paused else "not running" if not guard else "waits" if hold_reason else "watches"
+        parts = [f"guard {state}"] if self._cluster.deployment.has_guard else []
+        if snapshot.closer and (backups := snapshot.closer.backups):
+            parts.append(f"last backup {elapsed(backups.newest, now)} ago" if backups.newest else "no backup yet")
+        parts.append(f"last drill {elapsed(snapshot.drilled_at, now)} ago" if snapshot.drilled_at else "never drilled")
+        return Text(" · ".join(parts), "dim")
 
     def _log(self, name: str, count: int) -> Sequence[LogLine]:
         return [*islice(self._cluster.runtime.logs([name], newest_first=True), count)][::-1]
@@ -131,10 +135,10 @@ def watch(cluster: "Cluster") -> None:
         raise Refused("--watch needs a terminal", hint="for programs: haop status --json, or haop metrics")
     screen, watcher = Screen(cluster), Watcher(cluster)
     try:
-        with _keys() as pressed, Live(console=OUT, auto_refresh=False, screen=True) as live:
+        with _keyboard() as read_keys, Live(console=OUT, auto_refresh=False, screen=True) as live:
             while True:
                 live.update(screen.draw(watcher.look()), refresh=True)
-                if not all(map(screen.press, pressed(_PAUSE_SECONDS))):
+                if not all(map(screen.press, read_keys(_REFRESH_SECONDS))):
                     return
     finally:
         watcher.close()
@@ -147,26 +151,26 @@ def _log_line(line: LogLine) -> Text:
 
 
 @contextmanager
-def _keys() -> Iterator[Callable[[float], str]]:
-    """Read keys without Enter, if there is a terminal: those that were pressed, after so many seconds at most."""
+def _keyboard() -> Iterator[Callable[[float], str]]:
+    """Put the terminal, if any, in cbreak mode. Yields a function that returns the pressed keys within a timeout."""
     if not sys.stdin.isatty():
-        yield _nothing
+        yield _sleep
         return
     before = termios.tcgetattr(sys.stdin)
     try:
         tty.setcbreak(sys.stdin)
-        yield _pressed
+        yield _read_keys
     finally:
         with suppress(termios.error):
             termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
 
 
-def _nothing(seconds: float) -> str:
+def _sleep(seconds: float) -> str:
     time.sleep(seconds)
     return ""
 
 
-def _pressed(seconds: float) -> str:
+def _read_keys(seconds: float) -> str:
     ready, _, _ = select.select([sys.stdin], [], [], seconds)
-    keys = os.read(sys.stdin.fileno(), 64).decode(errors="replace") if ready else ""  # Python's buffer would keep some
-    return "" if keys.startswith("\x1b[") else keys  # an arrow
+    keys = os.read(sys.stdin.fileno(), 64).decode(errors="replace") if ready else ""  # sys.stdin would buffer keys
+    return "" if keys.startswith("\x1b[") else keys  # ignore arrow keys
