@@ -13,7 +13,7 @@ from haop.adoption.record import Adoption, OldContainer, OldServer, Record, Rema
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, Refused
-from haop.operations.init import check, free_ports, name_from
+from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
 from haop.postgres.connection import query
 from haop.project import CONFIG, rendering
@@ -127,7 +127,7 @@ def _ports(old: OldContainer, server: OldServer, wishes: Wishes, *, in_place: bo
 def _check_project(folder: Path, decided: Adoption) -> None:
     """Refuse a folder that is not empty, and a name that is in use."""
     spec, made = decided.spec, files(decided)
-    check(made[CONFIG])
+    check_config(made[CONFIG])
     existing = [name for name in (*made, "stack") if (folder / name).exists() and name != ".gitignore"]
     if existing and not record.path(folder).exists():
         hint = "choose another name: --name" if decided.override else "choose a new folder: haop adopt NAME DIR"

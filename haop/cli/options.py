@@ -166,7 +166,7 @@ def confirm_in_person(question: str) -> None:
     confirm(question, assume=False)
 
 
-def ask(cluster: "Cluster") -> None:
+def confirm_repair(cluster: "Cluster") -> None:
     """Ask before `haop up` repairs an interrupted command; without a terminal, the repair runs unasked.
 
     Raises:
@@ -178,7 +178,7 @@ def ask(cluster: "Cluster") -> None:
         confirm(f"Interrupted: {record.summary}. Repair it first?", assume=False)
 
 
-def heal_first(cluster: "Cluster", *, assume: bool) -> None:
+def repair_if_interrupted(cluster: "Cluster", *, assume: bool) -> None:
     """Repair an interrupted command, after confirmation; for commands that need a healthy cluster.
 
     Raises:
@@ -194,10 +194,10 @@ def heal_first(cluster: "Cluster", *, assume: bool) -> None:
             f"{question} Cannot ask: standard input is not a terminal.", hint=f"{record.remedy}, or --yes to do both"
         )
     confirm(question, assume=assume)
-    run(cluster)
+    repair(cluster)
 
 
-def run(cluster: "Cluster") -> str:
+def repair(cluster: "Cluster") -> str:
     """Repair the cluster; returns the primary's name."""
     from haop.cli.output.console import Steps
     from haop.operations.up import up
@@ -212,7 +212,7 @@ def run(cluster: "Cluster") -> str:
     return name
 
 
-def remind(cluster: "Cluster") -> None:
+def warn_if_interrupted(cluster: "Cluster") -> None:
     """Warn of an unrepaired interruption, with -q too: the operator must not leave a broken cluster unknowingly."""
     from haop.project import intent
 

@@ -10,8 +10,8 @@ from haop.postgres.connection import Unanswered, connected
 from haop.postgres.roles import READER
 
 # Findings that mean an outage for the application; all finding codes of this module.
-LOCKED_OUT = frozenset({"application-refused", "application-read-only"})
-CODES = LOCKED_OUT | {"role-hindered"}
+OUTAGE_CODES = frozenset({"application-refused", "application-read-only"})
+CODES = OUTAGE_CODES | {"role-hindered"}
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:

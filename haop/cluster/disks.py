@@ -20,7 +20,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _ENOSPC_TEXT = "No space left on device"
 
 
-def place(cluster: Cluster, node: str) -> PlaceSeen | Gap:
+def inspect(cluster: Cluster, node: str) -> PlaceSeen | Gap:
     """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
     if isinstance(cluster.runtime, LocalRuntime):
         return _inspect_local(cluster, node, cluster.runtime)

@@ -35,7 +35,7 @@ class Feature:
         return ()
 
     def around_planned_stop(
-        self, cluster: Cluster, note: Note, *, force: bool, patient: bool
+        self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool
     ) -> AbstractContextManager[Note]:
         """A context around a switchover or a restart of the primary. Yields a `Note` that also calls `note`.
 
@@ -43,7 +43,7 @@ class Feature:
             cluster: the cluster.
             note: gets each event; "stopping" comes just before the primary stops.
             force: whether long transactions may be terminated.
-            patient: whether a long transaction cancels the stop.
+            cancellable: whether a long transaction cancels the stop.
         """
         return nullcontext(note)
 
@@ -61,12 +61,14 @@ def features() -> list[Feature]:
 
 @contextmanager
 def planned_stop(
-    cluster: Cluster, note: Note = ignored, *, force: bool = False, patient: bool = True
+    cluster: Cluster, note: Note = ignored, *, force: bool = False, cancellable: bool = True
 ) -> Iterator[Note]:
     """All features' `around_planned_stop`, so that clients wait. The last feature gets each event first."""
     with ExitStack() as contexts:
         for feature in features():
-            note = contexts.enter_context(feature.around_planned_stop(cluster, note, force=force, patient=patient))
+            note = contexts.enter_context(
+                feature.around_planned_stop(cluster, note, force=force, cancellable=cancellable)
+            )
         yield note
 
 

@@ -185,7 +185,7 @@ def _examine_containers(
     if isinstance(cluster, Gap):
         return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
     if not project.spec.deployment.in_containers:
-        return {name: disks.place(cluster, name) for name in nodes}, {}
+        return {name: disks.inspect(cluster, name) for name in nodes}, {}
     if reason:
         return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
     hashes = {} if project.spec.hosts else _hashes(cluster)
@@ -220,7 +220,7 @@ def _place(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> Place
         return container
     if not container.running:
         return Gap(f"{node} is not running, or is paused")
-    return disks.place(cluster, node)
+    return disks.inspect(cluster, node)
 
 
 def _hashes(cluster: Cluster) -> Mapping[str, str]:

@@ -245,7 +245,7 @@ def require_steady_state(cluster: Cluster) -> None:
         NoPrimary: it has one.
     """
     assessment = status.observe(cluster)
-    finding = status.disturbance(cluster, assessment)
+    finding = status.blocking_finding(cluster, assessment)
     if finding or not assessment.status.primary:
         reason, hint = (finding.message, finding.hint) if finding else (str(assessment.health), None)
         raise NoPrimary(f"drill not started: {reason}", hint=hint or "haop status")

@@ -114,8 +114,8 @@ class DrillRun:
             raise Refused(reason, hint="the drills that this cluster can run: haop drill list")
         assessment = status.observe(self.cluster)
         # The clients of a drill connect like the application.
-        locked_out = (f for f in assessment.findings if f.code in access.LOCKED_OUT)
-        finding = status.disturbance(self.cluster, assessment) or next(locked_out, None)
+        locked_out = (f for f in assessment.findings if f.code in access.OUTAGE_CODES)
+        finding = status.blocking_finding(self.cluster, assessment) or next(locked_out, None)
         if finding or not assessment.status.primary:
             reason, hint = (finding.message, finding.hint) if finding else (str(assessment.health), None)
             raise NoPrimary(f"drill not started: {reason}", hint=hint or "haop status")
@@ -344,7 +344,7 @@ class Plan:
 
 
 def _steady(cluster: Cluster) -> bool:
-    return status.disturbance(cluster, status.observe(cluster)) is None
+    return status.blocking_finding(cluster, status.observe(cluster)) is None
 
 
 class _Details:

@@ -258,5 +258,5 @@ def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[salvage.Seg
 
 def _kept(segments: Sequence[salvage.Segment], each: Operation) -> str | None:
     """The segment with the last byte of the row."""
-    found = (one.name for one in segments if one.node == each.node and one.begins < each.lsn <= one.ends)
+    found = (one.name for one in segments if one.node == each.node and one.start < each.lsn <= one.end)
     return next(found, None)

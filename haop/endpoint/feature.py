@@ -63,7 +63,7 @@ class EndpointFeature(Feature):
             accept_older_timeline(cluster)
 
     @contextmanager
-    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, patient: bool) -> Iterator[Note]:
+    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool) -> Iterator[Note]:
         """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
 
         def tell(event: str, node: str) -> None:

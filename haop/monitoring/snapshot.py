@@ -131,7 +131,7 @@ class Snapshot:
         then = self.closer.assessment
         known = assess(self.spec, then.status)
         findings += tuple(found for found in then.findings if found not in known)
-        return Assessment(self.status, findings, health(self.status, findings), then.addons)
+        return Assessment(self.status, findings, health(self.status, findings), then.sidecars)
 
 
 @dataclass(slots=True)
@@ -231,7 +231,7 @@ class Watcher:
                 backups = backup.health(self._cluster)
             nodes = [node.name for node in found.status.reachable]
             before = self._closer.disks if self._closer else {}
-            places = {name: cluster_disks.place(self._cluster, name) for name in nodes}
+            places = {name: cluster_disks.inspect(self._cluster, name) for name in nodes}
             ends = certificate_expiry.examine(self._cluster)
             self._closer = SlowMetrics(
                 assessment=found,

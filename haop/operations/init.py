@@ -125,7 +125,7 @@ def write_project(folder: Path, files: dict[str, str]) -> Project:
     Raises:
         Refused: their content is invalid, the folder cannot be written, or it already has files with these names.
     """
-    check(files[CONFIG])
+    check_config(files[CONFIG])
     check_length(folder / STATE)
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
@@ -185,7 +185,7 @@ def hosts_spec(options: InitOptions) -> HostsSpec:
     return HostsSpec.of(hosts, etcd_port=port)
 
 
-def check(config: str) -> None:
+def check_config(config: str) -> None:
     """Check the new haop.toml before anything is written.
 
     Raises:

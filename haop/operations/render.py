@@ -124,7 +124,7 @@ def summary(names: Collection[str]) -> str:
     )
 
 
-def changes(project: Project) -> tuple[str, ...]:
+def changed_programs(project: Project) -> tuple[str, ...]:
     """The programs that have changed since the last `haop up`, a line for each; none if there was no `haop up`."""
     try:
         record = json.loads((project.state / _PROGRAMS_FILE).read_text(encoding="utf-8"))
@@ -140,7 +140,7 @@ def changes(project: Project) -> tuple[str, ...]:
 
 
 def remember_programs(project: Project) -> None:
-    """Record the current programs, for the next call of `changes`."""
+    """Record the current programs, for the next call of `changed_programs`."""
     at = SYSTEM_CLOCK.now().astimezone().strftime("%Y-%m-%d %H:%M")
     record = {"by": actor(), "at": at, "programs": dict(_programs(project))}
     state_file.write(project.state / _PROGRAMS_FILE, json.dumps(record), durable=False)

@@ -29,7 +29,7 @@ def is_primary(cluster: Cluster, name: str) -> bool:
     return cluster.may_be_primary(cluster.require_node(name))
 
 
-def one(cluster: Cluster, name: str, progress: Progress) -> None:
+def restart_node(cluster: Cluster, name: str, progress: Progress) -> None:
     """Restart a node in place. A restart of the primary is an outage: no standby takes over.
 
     Raises:
@@ -37,13 +37,13 @@ def one(cluster: Cluster, name: str, progress: Progress) -> None:
         HaopError: it did not start again.
     """
     nodes = frozenset({cluster.require_node(name)})
-    with audited(cluster.project, "restart", node=name), planned_stop(cluster, patient=False) as note:
+    with audited(cluster.project, "restart", node=name), planned_stop(cluster, cancellable=False) as note:
         cluster.engine.restart(progress, nodes, note=note)
 
 
-def everything(cluster: Cluster, progress: Progress) -> None:
+def restart_all(cluster: Cluster, progress: Progress) -> None:
     """Restart all nodes in place."""
-    with audited(cluster.project, "restart") as outcome, planned_stop(cluster, patient=False) as note:
+    with audited(cluster.project, "restart") as outcome, planned_stop(cluster, cancellable=False) as note:
         cluster.engine.restart(progress, note=note)
         outcome.detail = ", ".join(node.name for node in cluster.project.spec.nodes)
 
@@ -65,7 +65,7 @@ def rolling(
     Raises:
         NoPrimary: the cluster is not healthy enough; nothing was restarted.
     """
-    if problem := status.disturbance(cluster, status.observe(cluster)):
+    if problem := status.blocking_finding(cluster, status.observe(cluster)):
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     with audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)

@@ -36,8 +36,8 @@ class Segment:
 
     name: str  # FOLDER/FILE
     node: str
-    begins: int  # position of its first byte
-    ends: int
+    start: int  # position of its first byte
+    end: int
     kept_at: datetime
 
 
@@ -102,8 +102,8 @@ def _read_folder(folder: Path) -> DiscardedWal:
 def _segments(project: Project, kept: DiscardedWal, node: str) -> Iterator[Segment]:
     for path in sorted((_root(project) / kept.name).iterdir()):
         if re.fullmatch("[0-9A-F]{24}", path.name) and (size := path.lstat().st_size):
-            begins = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * size
-            yield Segment(f"{kept.name}/{path.name}", node, begins, begins + size, kept.kept_at)
+            start = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * size
+            yield Segment(f"{kept.name}/{path.name}", node, start, start + size, kept.kept_at)
 
 
 def _bytes(folder: Path) -> int:

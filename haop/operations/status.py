@@ -23,7 +23,7 @@ class Assessment:
     status: ClusterStatus
     findings: tuple[Finding, ...]
     health: Health
-    addons: Mapping[str, ServiceState]  # the sidecars
+    sidecars: Mapping[str, ServiceState]
 
 
 def observe(cluster: Cluster) -> Assessment:
@@ -31,7 +31,7 @@ def observe(cluster: Cluster) -> Assessment:
     return _assess(cluster, cluster.engine.observe())
 
 
-def disturbance(cluster: Cluster, assessment: Assessment) -> Finding | None:
+def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None:
     """The first finding that blocks a switchover; None if there is none.
 
     Only replication problems block it, not others such as missing checksums or an application that is down.
@@ -43,8 +43,8 @@ def disturbance(cluster: Cluster, assessment: Assessment) -> Finding | None:
 
 def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
     spec = cluster.project.spec
-    addons = {name: cluster.runtime.state(name) for name in spec.sidecars}
-    findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, addons))
+    sidecars = {name: cluster.runtime.state(name) for name in spec.sidecars}
+    findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, sidecars))
     if record := intent.read(cluster.project):
         findings += (
             Finding(
@@ -60,4 +60,4 @@ def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
-    return Assessment(status, findings, health(status, findings), addons)
+    return Assessment(status, findings, health(status, findings), sidecars)

@@ -56,7 +56,7 @@ class PoolerFeature(Feature):
         return _access(cluster, status.primary.name) if status.primary else ()
 
     @contextmanager
-    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, patient: bool) -> Iterator[Note]:
+    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool) -> Iterator[Note]:
         """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then."""
         if not (found := Pooled.of(cluster)):
             yield note
@@ -68,7 +68,7 @@ class PoolerFeature(Feature):
                     try:
                         [*pool.map(lambda pooled: pooled.hold(force=force), found)]
                     except HaopError:
-                        if patient:
+                        if cancellable:
                             raise
             note(event, node)
 

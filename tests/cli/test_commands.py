@@ -432,7 +432,7 @@ def test_quiet_still_shows_confirmations_and_reminders(
     assert "remove db3" not in capsys.readouterr().err, "--yes skips the prompt"
     cluster = support.make_project(folder / "quiet")
     intent.begin(cluster.project, "switchover", "db1")
-    healing.remind(cluster)
+    healing.warn_if_interrupted(cluster)
     assert "haop up" in capsys.readouterr().err
 
 

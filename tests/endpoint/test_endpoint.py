@@ -304,7 +304,7 @@ def test_repeated_writes_to_standby_are_reported(shop):
     found = status.observe(shop)
     (finding,) = (each for each in found.findings if each.code == "writes-to-standby")
     assert f"(shop web) keeps writing to the standby {standby}" in finding.message
-    assert (str(found.health), status.disturbance(shop, found)) == ("degraded", None)
+    assert (str(found.health), status.blocking_finding(shop, found)) == ("degraded", None)
     with guard_hold.hold(shop.project, "test"):  # the switchover also clears the finding for the next test
         switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
 

@@ -150,5 +150,5 @@ def test_restart_aborts_on_primary_loss_so_guard_can_act(shop: Cluster, monkeypa
 
     monkeypatch.setattr(shop.runtime, "start", start_alone)
     with guard_hold.hold(shop.project, "restart"), pytest.raises(NoPrimary, match="no primary answers"):
-        restart.one(shop, standby, Quiet())
+        restart.restart_node(shop, standby, Quiet())
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the guard to fail over")

@@ -84,7 +84,7 @@ def test_hanging_archive_command_does_not_block_restart(shop: Cluster) -> None:
     wait_until(lambda: support.sql(shop, primary, archives), deadline=30, waiting_for="the command")
     set_archive_command(shop, primary, None)  # applies after the restart; the current archiver still hangs
     begun = time.monotonic()
-    restart.one(shop, primary, Quiet())
+    restart.restart_node(shop, primary, Quiet())
     assert time.monotonic() - begun < 60, "a stop is given 120 s"
     assert support.primary_of(shop) == primary
 

@@ -147,7 +147,7 @@ def test_paused_replay_is_reported_as_not_streaming(shop: Cluster) -> None:
     waiting = "SELECT 1 WHERE pg_get_wal_replay_pause_state() = 'paused'"
     support.sql(shop, primary, "SELECT pg_logical_emit_message(true, 'x', 'y')")
     wait_until(lambda: support.sql(shop, standby, waiting), deadline=20, waiting_for="replay to pause")
-    restart.one(shop, primary, Quiet())
+    restart.restart_node(shop, primary, Quiet())
     found = await_finding(shop, "not-streaming", standby)
     assert found.severity is Severity.ERROR
     assert f"{standby} is not streaming: replay is paused" in found.message

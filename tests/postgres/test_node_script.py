@@ -219,7 +219,7 @@ def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     assert f"unusable: haop rebuild {standby}" in start_refused(shop, standby)
     found = up(shop, Quiet())  # the other node is healthy
     with pytest.raises(Refused) as not_restarted:
-        restart.one(shop, standby, Quiet())
+        restart.restart_node(shop, standby, Quiet())
     assert not_restarted.value.hint == f"clone it again: haop rebuild {standby}"
     hints = {each.code: each.hint or "" for each in found.findings if each.node == standby}
     assert {code for code, hint in hints.items() if f"haop rebuild {standby}" in hint} == {"fenced", "slot-inactive"}

@@ -187,7 +187,7 @@ def test_up_converges_when_only_primary_has_raised_setting(shop: Cluster) -> Non
     try:
         restart.prepare(changed, Quiet())
         with pytest.raises(Refused, match=f"{old} is the primary, and would have higher settings than its standbys"):
-            restart.one(changed, old, Quiet())
+            restart.restart_node(changed, old, Quiet())
         changed.runtime.stop(old)
         changed.runtime.start(changed.services()[old])
         wait_until(lambda: changed.engine.observe().primary, deadline=60, waiting_for="the primary")
@@ -209,7 +209,7 @@ def test_hung_primary_still_counts_as_primary_for_restart(shop: Cluster) -> None
     try:
         assert restart.is_primary(shop, old)
         with pytest.raises(Refused, match=f"{old} is not running: paused"):
-            restart.one(shop, old, Quiet())
+            restart.restart_node(shop, old, Quiet())
     finally:
         shop.runtime.resume(old)
     assert shop.runtime.state(old).state is State.RUNNING

@@ -80,10 +80,10 @@ def up(
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
         warn_about_git_clean(cluster.project)
     if not yes:
-        options.ask(cluster)
+        options.confirm_repair(cluster)
     if remark := cluster.runtime.remark:
         ERR.print(remark, style="dim", soft_wrap=True)
-    for change in render.changes(cluster.project):
+    for change in render.changed_programs(cluster.project):
         ERR.print(change, style="yellow", soft_wrap=True)
     origin = None
     if from_backup:
@@ -135,11 +135,11 @@ def restart(
         if operation.is_primary(cluster, node):
             confirm(f"Restart the primary {node}? Clients are disconnected until it is back.", assume=yes)
         operation.prepare(cluster, Steps())
-        operation.one(cluster, node, Steps())
+        operation.restart_node(cluster, node, Steps())
     else:
         confirm("Restart all nodes? Clients are disconnected until they are back.", assume=yes)
         operation.prepare(cluster, Steps())
-        operation.everything(cluster, Steps())
+        operation.restart_all(cluster, Steps())
     show(cluster, observe(cluster), as_json=as_json)
 
 

@@ -77,7 +77,7 @@ def _ask(cluster: "Cluster", chosen: "tuple[Provocation, ...]", *, allow_product
     from haop.drills import alerts, preflight
 
     preflight.require_permission(cluster, given=allow_production)
-    options.heal_first(cluster, assume=yes)
+    options.repair_if_interrupted(cluster, assume=yes)
     alerts.require_steady_state(cluster)
     if not yes:
         what = "; ".join(f"{each.name} {each.does}" for each in chosen)
@@ -95,7 +95,7 @@ def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertRe
         if results[0].word is Result.PASSED:  # else nobody would be told of a real one either
             results.extend(alerts.drill(cluster, each, Steps()) for each in chosen)
     finally:
-        options.remind(cluster)
+        options.warn_if_interrupted(cluster)
     return results
 
 

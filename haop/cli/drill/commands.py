@@ -168,7 +168,7 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
     cluster, primary = open_cluster(ctx, changing="drill heal"), None
     if record := intent.read(cluster.project):
         confirm(f"Interrupted: {record.summary}. Repair the cluster?", assume=yes)
-        primary = healing.run(cluster)
+        primary = healing.repair(cluster)
     if as_json:
         healed = {"action": record.action, "node": record.node, "at": record.at} if record else None
         console.print_json({"schema": "haop.drill.heal/1", "healed": healed, "primary": primary})

@@ -164,7 +164,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
     cluster = open_cluster(ctx, changing="drill", guarded=True)
     require_known(cluster.project.spec.objectives)
     preflight.require_permission(cluster, given=options.allow_production)
-    healing.heal_first(cluster, assume=options.yes)
+    healing.repair_if_interrupted(cluster, assume=options.yes)
     unavailable = {drill.name: reason for drill in drills if (reason := drill.obstacle(cluster))}
     if all_possible:
         drills = tuple(drill for drill in drills if drill.name not in unavailable)
@@ -189,7 +189,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
             _show(cluster, plan.suite(reports, stopped), options)
         raise
     finally:
-        healing.remind(cluster)
+        healing.warn_if_interrupted(cluster)
     _exit(_show(cluster, plan.suite(reports), options))
 
 

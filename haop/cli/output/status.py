@@ -69,7 +69,7 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
                 "image": sidecar.image,
                 "remark": sidecar.remark,
             }
-            for name, sidecar in assessment.addons.items()
+            for name, sidecar in assessment.sidecars.items()
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
         "findings": findings_document(assessment.findings),
@@ -99,12 +99,12 @@ def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
 
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     """A line for each sidecar, then the images in use."""
-    for name, service in assessment.addons.items():
+    for name, service in assessment.sidecars.items():
         port = spec.sidecars[name].port
         where = f" on 127.0.0.1:{port}" if port and service.state is State.RUNNING else ""
         style = "green" if service.state is State.RUNNING and not service.remark else "red"
         yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
-    services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.addons)
+    services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
     if images := dict.fromkeys(short(service.image) for service in services.values() if service.image):
         yield Text(f"images: {' · '.join(images)}", "dim")
 
