@@ -4,7 +4,8 @@
     DATABASES = haop.django.databases()
     MIDDLEWARE = ["haop.django.HealthCheckMiddleware", *MIDDLEWARE]
 
-The kit imports only haop's model, not the command line.
+The kit imports only haop's model, not the command line. Begin with `config.py` (the settings), `routes.py` (the circuit
+breaker) and `postgresql/base.py` (the backend).
 """
 
 from importlib import import_module

@@ -23,8 +23,6 @@ _TASK_SIGNALS = (
 
 
 class HaopConfig(AppConfig):
-    """`haop.django` in INSTALLED_APPS."""
-
     name = "haop.django"
     label = "haop"
     verbose_name = "haop"

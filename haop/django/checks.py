@@ -15,7 +15,7 @@ MIDDLEWARE = "haop.django.HealthCheckMiddleware"
 
 
 def check_settings(app_configs: Any, **_: Any) -> list[CheckMessage]:  # noqa: ARG001 - Django's signature
-    """Missing or contradictory settings."""
+    """Report missing or contradictory settings."""
     default = settings.DATABASES.get(DEFAULT, {})
     options = default.get("OPTIONS", {})
     if MISSING in options:
@@ -27,7 +27,7 @@ def check_settings(app_configs: Any, **_: Any) -> list[CheckMessage]:  # noqa: A
                 id="haop.W007",
             )
         ]
-    if not _is_ours(DEFAULT) and "target_session_attrs" not in options:
+    if not _uses_kit_backend(DEFAULT) and "target_session_attrs" not in options:
         return [
             Info(
                 f"DATABASES['default'] is not a cluster (ENGINE {default.get('ENGINE')}): the kit is inactive.",
@@ -62,7 +62,7 @@ def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
             Error(f"DATABASES has no alias '{alias}'.", hint="Set DATABASES = haop.django.databases().", id="haop.E001")
         ]
     database = settings.DATABASES[alias]
-    if not _is_ours(alias):
+    if not _uses_kit_backend(alias):
         return [
             Error(
                 f"DATABASES['{alias}'] has the ENGINE {database['ENGINE']}, which does not follow a failover.",
@@ -115,7 +115,7 @@ def _check_alias(alias: str, wants: str) -> list[CheckMessage]:
 
 
 def _check_pooled(alias: str, database: Any) -> list[CheckMessage]:
-    """Through PgBouncer each transaction may have another session."""
+    """Check an alias that uses PgBouncer, where each transaction may run in another session."""
     problems: list[CheckMessage] = []
     if not database.get("DISABLE_SERVER_SIDE_CURSORS"):
         problems.append(
@@ -136,7 +136,7 @@ def _check_pooled(alias: str, database: Any) -> list[CheckMessage]:
     return problems
 
 
-def _is_ours(alias: str) -> bool:
+def _uses_kit_backend(alias: str) -> bool:
     """Whether the backend is the kit's, or derived from it, for example for one schema per tenant."""
     return alias in connections and hasattr(type(connections[alias]), "route")
 
@@ -157,7 +157,7 @@ def check_databases(app_configs: Any, databases: Sequence[str] | None = None, **
     """Connect to the aliases given with `--database`."""
     problems: list[CheckMessage] = []
     for alias in databases or ():
-        if alias in {DEFAULT, REPLICA} and _is_ours(alias) and not _under_test(alias):
+        if alias in {DEFAULT, REPLICA} and _uses_kit_backend(alias) and not _under_test(alias):
             problems += _check_server(alias)
     return problems
 

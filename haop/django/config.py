@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
-from haop.model import authentication as proof
+from haop.model import authentication
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 
@@ -133,16 +133,16 @@ def _from_project(folder: str | Path | None) -> dict[str, Any]:
     except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError, SpecError) as error:
         raise _error(f"{root / _CONFIG}: {error}") from None
     authority = root / ".haop" / "tls" / "ca.crt"
-    authentication = dict(proof.asked(str(authority) if authority.exists() else None))
-    if pq.version() // 10000 < proof.REQUIRE_AUTH_SINCE:
-        authentication.pop("require_auth", None)  # `manage.py check` then warns (haop.W006)
+    verification = dict(authentication.asked(str(authority) if authority.exists() else None))
+    if pq.version() // 10000 < authentication.REQUIRE_AUTH_SINCE:
+        verification.pop("require_auth", None)  # `manage.py check` then warns (haop.W006)
     return {
         "host": ",".join("127.0.0.1" for _ in spec.nodes),
         "port": ",".join(str(node.port) for node in spec.nodes),
         "dbname": spec.database,
         "user": spec.owner,
         "password": _password(root / ".env"),
-        **authentication,
+        **verification,
     }
 
 

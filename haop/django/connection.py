@@ -42,7 +42,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
 
     @classmethod
     def connect(cls, conninfo: str = "", **parameters: Any) -> Self:
-        """Like psycopg's, through the circuit breaker of the route.
+        """Connect as psycopg does, but through the circuit breaker of the route.
 
         Raises:
             RouteDown: no host can be used. Nothing was sent.
@@ -114,13 +114,13 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
                 if not ready and time.monotonic() - checked > PATIENCE_SECONDS:
                     failed = 0 if is_alive(self.info.hostaddr or self.info.host, self.info.port) else failed + 1
                     if failed == _FAILED_CHECKS:
-                        self._give_up()
+                        self._abandon()
                     checked = checked if failed else time.monotonic()
                 wanted = gen.send(ready)
         except StopIteration as done:
             return done.value  # type: ignore[no-any-return]
 
-    def _give_up(self) -> NoReturn:
+    def _abandon(self) -> NoReturn:
         reason = f"the server does not answer (waited {PATIENCE_SECONDS + _FAILED_CHECKS * _CHECK_SECONDS:g} s)"
         self.pgconn.finish()
         self.route.mark_hanging(self.route.hosts.index(self.place), reason)
@@ -129,7 +129,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
     def is_gone(self) -> bool:
         """Whether the server has closed this connection, unless it is in a transaction. Nothing is sent.
 
-        Costs one system call. A statement that is still under way after an error was not answered.
+        Costs one system call. A statement that is still active after an error was not answered.
         """
         pgconn = self.pgconn
         if self.closed or pgconn.status == pq.ConnStatus.BAD:
@@ -147,7 +147,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
 
     @property
     def is_standby(self) -> bool:
-        """Whether the server is a standby, as it last reported: it informs each session of a promotion (since 14)."""
+        """Whether the server is a standby, as last reported: since 14 it reports a promotion to each session."""
         return self._is_on("in_hot_standby")
 
     @property
@@ -183,14 +183,14 @@ def for_host(parameters: Mapping[str, Any], place: tuple[str, str]) -> dict[str,
 
 
 def first_answer(parameters: Mapping[str, Any]) -> FirstWord | None:
-    """The server's first answer to a new client; None if it does not answer or its address is not known here."""
+    """The server's response to a startup message; None if there is none, or if only libpq knows the address."""
     user, host = str(parameters.get("user") or ""), parameters.get("hostaddr") or parameters.get("host")
     if not host:  # libpq reads it from its environment or a service file
         return None
     try:
-        with _open_socket(str(host), parameters.get("port")) as link:
-            link.sendall(request(user, str(parameters.get("dbname") or user)))
-            return first_word(link.recv(LONGEST))
+        with _open_socket(str(host), parameters.get("port")) as sock:
+            sock.sendall(request(user, str(parameters.get("dbname") or user)))
+            return first_word(sock.recv(LONGEST))
     except OSError:
         return None
 
@@ -198,9 +198,9 @@ def first_answer(parameters: Mapping[str, Any]) -> FirstWord | None:
 def is_alive(host: str, port: str | int) -> bool:
     """Whether a server answers within a second; also True if this process has no free file descriptor to find out."""
     try:
-        with _open_socket(host, port) as link:
-            link.sendall(_SSL_REQUEST)
-            return bool(link.recv(1))
+        with _open_socket(host, port) as sock:
+            sock.sendall(_SSL_REQUEST)
+            return bool(sock.recv(1))
     except OSError as error:
         return error.errno in {errno.EMFILE, errno.ENFILE}
 
@@ -210,11 +210,11 @@ def _open_socket(host: str, port: Any) -> socket.socket:
     number = int(port or _PORT)
     if not host.startswith("/"):
         return socket.create_connection((host, number), timeout=_CHECK_SECONDS)
-    link = socket.socket(socket.AF_UNIX)
+    sock = socket.socket(socket.AF_UNIX)
     try:
-        link.settimeout(_CHECK_SECONDS)
-        link.connect(f"{host}/.s.PGSQL.{number}")
+        sock.settimeout(_CHECK_SECONDS)
+        sock.connect(f"{host}/.s.PGSQL.{number}")
     except OSError:
-        link.close()
+        sock.close()
         raise
-    return link
+    return sock

@@ -11,7 +11,7 @@ PRIMARY, STANDBY, UNKNOWN = "primary", "standby", "unknown"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
-    """The answer of one server; without an answer, its role is unknown and `error` has the reason."""
+    """The probe result of one server; without a response, its role is unknown and `error` has the reason."""
 
     host: str  # with its port
     role: str = UNKNOWN
@@ -28,7 +28,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
-    """The answers of all servers."""
+    """The probe results of all servers and of Redis."""
 
     servers: tuple[Server, ...]
     redis: bool | None  # None: the application does not use it
@@ -36,7 +36,7 @@ class Health:
 
     @property
     def writes(self) -> bool:
-        """Whether exactly one primary answers: with two, it is not known which one is right."""
+        """Whether exactly one primary answers: with two, the legitimate one is unknown."""
         # A pooler and the server behind it count as one primary.
         return len({server.started_at or server.host for server in self.servers if server.role == PRIMARY}) == 1
 
@@ -56,7 +56,7 @@ class Health:
         return "healthy" if self.writes and self.standby and self.redis is not False else "degraded"
 
     def document(self, routes: Mapping[str, Any] | None = None) -> dict[str, Any]:
-        """The answer of `/api/health/`. Without `routes` it has no host names and no errors; never a password.
+        """The body of `/api/health/`. Without `routes` it has no host names and no errors; never a password.
 
         Args:
             routes: the connections of this process, by alias; for clients that may see details.

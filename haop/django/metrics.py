@@ -13,7 +13,7 @@ def text(health: Health, *, names: bool) -> tuple[bytes, str]:
     """The metrics and their content type.
 
     Args:
-        health: the current health.
+        health: the probe results.
         names: whether to include the servers' addresses.
     """
     registry = CollectorRegistry()

@@ -58,7 +58,7 @@ class HealthCheckMiddleware(MiddlewareMixin):
         """Answer health probes directly; else read the position of the client's writes from its cookie."""
         view = _probes(settings.ROOT_URLCONF, get_script_prefix()).get(request.path)
         if view and (view in {views.live, views.ready} or isinstance(conf.value("HAOP_HEALTH_DETAILS"), bool)):
-            return view(request)  # else the answer depends on the user, whom a later middleware identifies
+            return view(request)  # else the answer depends on the user, which a later middleware sets
         client = begin_request(_position_in_cookie(request))
         request.haop_scope = client  # type: ignore[attr-defined]
         request.database = RequestDatabase(client)  # type: ignore[attr-defined]
@@ -102,7 +102,7 @@ class HealthCheckMiddleware(MiddlewareMixin):
 
 
 def _cookie_options() -> dict[str, Any]:
-    """The same domain and path as the session's cookie."""
+    """The domain, path and SameSite of the session cookie."""
     return {
         "domain": settings.SESSION_COOKIE_DOMAIN,
         "path": settings.SESSION_COOKIE_PATH,

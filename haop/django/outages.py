@@ -1,4 +1,4 @@
-"""Errors that mean that a database is unavailable, and errors that do not."""
+"""The kit's connection errors, and `is_outage`, which separates outages from other database errors."""
 
 from collections.abc import Iterator
 

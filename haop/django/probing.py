@@ -1,4 +1,4 @@
-"""Checks every server, and Redis, within a time limit, even if some of them hang.
+"""Probes every server, and Redis, within a time limit, even if some of them hang.
 
 A process runs one check at a time. Requests during the check, and for one second after its start, share its result.
 Each server has its own thread; one that has not answered in time is unknown.
@@ -45,7 +45,7 @@ SELECT pg_is_in_recovery() AS standby, current_setting('cluster_name') AS name,
 """
 
 
-class _Bounded(psycopg.Connection[TupleRow]):
+class _BoundedConnection(psycopg.Connection[TupleRow]):
     """A connection on which no query takes longer than `seconds`."""
 
     seconds = 1.0
@@ -73,11 +73,11 @@ class Prober:
             check = self._check
             if check is None or (check.done() and time.monotonic() - self._started > _VALID_SECONDS):
                 self._started = time.monotonic()
-                check = self._check = _in_a_thread(partial(check_all, float(conf.value("HAOP_HEALTH_SECONDS"))))
+                check = self._check = _in_a_thread(partial(_check_all, float(conf.value("HAOP_HEALTH_SECONDS"))))
         return check.result()
 
 
-def check_all(deadline: float) -> Health:
+def _check_all(deadline: float) -> Health:
     """Check all servers and Redis at once, within `deadline` seconds."""
     single = not reading.is_active()
     databases = {DEFAULT: _in_a_thread(_check_default)} if single else _check_servers(deadline)
@@ -121,11 +121,11 @@ def _check_server(parameters: Mapping[str, Any], deadline: float, place: tuple[s
     single = {key: value for key, value in for_host(parameters, place).items() if key not in _DJANGO_PARAMETERS}
     single |= {"target_session_attrs": "any", "application_name": "haop-health"}
     try:
-        with _Bounded.connect(**single) as link:
-            link.seconds = deadline
+        with _BoundedConnection.connect(**single) as connection:
+            connection.seconds = deadline
             # A standby refuses serializable transactions.
-            link.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
-            row = link.cursor(row_factory=dict_row).execute(_STATE).fetchone() or {}
+            connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+            row = connection.cursor(row_factory=dict_row).execute(_STATE).fetchone() or {}
     except psycopg.Error as error:
         reason = (str(error).strip().splitlines() or [type(error).__name__])[0]
         answer = first_answer(single) if ROUTES.have_used(place) else None

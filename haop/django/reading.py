@@ -42,7 +42,7 @@ def alias_for(*, asked: bool) -> str | None:
     if asked or asks_replica():
         return REPLICA if may_use_replica() else DEFAULT
     if route.down and conf.falls_back() and not scope().wrote:
-        return _note_stale(REPLICA)
+        return _mark_stale(REPLICA)
     return DEFAULT
 
 
@@ -113,8 +113,8 @@ def alias_for_retry(connection: Any, error: Exception, excluded: Collection[str]
     A transaction does not change servers. A request that has written something reads only from the primary.
 
     Args:
-        connection: where the read failed.
-        error: why.
+        connection: the connection on which the read failed.
+        error: the error of that read.
         excluded: aliases that were retried already: a server that is stopping may still accept connections.
     """
     down = isinstance(error.__cause__, RouteDown)
@@ -124,24 +124,24 @@ def alias_for_retry(connection: Any, error: Exception, excluded: Collection[str]
     denied = isinstance(error.__cause__, ConnectionDenied)
     if connection.has_state or not (down or conflict or denied or connection.is_lost(error)) or scope().wrote:
         return None
-    if not (down or conflict or denied) and connection.alias not in excluded and _answers(connection.alias):
+    if not (down or conflict or denied) and connection.alias not in excluded and _can_connect(connection.alias):
         return str(connection.alias)
     other = {DEFAULT: REPLICA, REPLICA: DEFAULT}.get(connection.alias)
     if other is None or other in excluded or (other == REPLICA and not conf.falls_back()):
         return None
-    if (denied and connections[other].connection is None) or not _answers(other):
+    if (denied and connections[other].connection is None) or not _can_connect(other):
         return None
-    return _note_stale(other) if other == REPLICA else other
+    return _mark_stale(other) if other == REPLICA else other
 
 
-def _note_stale(alias: str) -> str:
-    """Note that the client may miss its own writes on that alias."""
+def _mark_stale(alias: str) -> str:
+    """Record that the client may miss its own writes on that alias."""
     client = scope()
     client.stale = client.stale or client.position_unknown or client.written is not None
     return alias
 
 
-def _answers(alias: str) -> bool:
+def _can_connect(alias: str) -> bool:
     try:
         connections[alias].ensure_connection()
     except Error:

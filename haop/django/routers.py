@@ -21,22 +21,21 @@ class DatabaseFailoverRouter:
         self._apps = frozenset(conf.value("HAOP_REPLICA_APPS"))
 
     def db_for_read(self, model: type[Model], instance: Model | None = None, **hints: Any) -> str | None:
-        """See `reading.alias_for`. Related objects of an object from a standby are read there, too."""
-        if _is_elsewhere(instance):
+        """The alias that `reading.alias_for` chooses. Related objects of an object from a standby use a standby."""
+        if _is_from_other_database(instance):
             return None
         from_replica = instance is not None and instance._state.db == REPLICA  # noqa: SLF001 - Django documents `_state.db`
         asked = from_replica or reading.REPLICA_HINT in hints or model._meta.app_label in self._apps  # noqa: SLF001
         return reading.alias_for(asked=asked)
 
     def db_for_write(self, model: type[Model], instance: Model | None = None, **_: Any) -> str | None:
-        """The primary."""
-        return None if _is_elsewhere(instance) else DEFAULT
+        return None if _is_from_other_database(instance) else DEFAULT
 
     def allow_relation(self, one: Model, other: Model, **hints: Any) -> bool | None:
-        """Both aliases are one database."""
+        """Allow relations between both aliases: they are one database."""
         return True if {one._state.db, other._state.db} <= {DEFAULT, REPLICA} else None  # noqa: SLF001
 
 
-def _is_elsewhere(instance: Model | None) -> bool:
+def _is_from_other_database(instance: Model | None) -> bool:
     """Whether an object is from another database: Django then continues to use that one."""
     return instance is not None and instance._state.db not in _OWN_ALIASES  # noqa: SLF001

@@ -24,7 +24,7 @@ T = TypeVar("T")
 Opener = Callable[[Mapping[str, str]], T]
 
 READ_WRITE, PREFER_STANDBY, ANY = "read-write", "prefer-standby", "any"
-_CALM_SECONDS = 10.0  # without a refused connection: then the problem is over
+_DENIAL_RESET_SECONDS = 10.0  # a period without refused connections that ends the problem
 # libpq's messages for a server with another role than the wanted one (fe-connect.c).
 _WRONG_ROLE = (
     "session is read-only",
@@ -68,7 +68,7 @@ class Route:
         """Forget the state of all hosts."""
         self.down: Down | None = None
         self.unreachable: dict[int, str] = {}  # index of the host, and why
-        self.denied_at: float | None = None  # the last refused connection (monotonic clock); None: solved
+        self.denied_at: float | None = None  # the last refused connection (monotonic clock); None: resolved
         self._last = 0  # index of the host of the last connection
         self._connected_at: dict[int, float] = {}  # by index of the host (monotonic clock)
         self._lock = threading.Lock()
@@ -118,7 +118,7 @@ class Route:
             except psycopg.OperationalError as error:
                 if self._connected_at.get(index, -math.inf) > started:  # another thread has connected meanwhile
                     continue
-                if isinstance(error, psycopg.errors.ConnectionTimeout):  # the second time: the first may be chance
+                if isinstance(error, psycopg.errors.ConnectionTimeout):  # a second timeout: one may be transient
                     ROUTES.hanging.add(self.hosts[index])
                 if not _has_answered(error):
                     continue
@@ -129,13 +129,13 @@ class Route:
         return self.down is None and self.hosts[self._last] == place
 
     def connection_lost(self, place: tuple[str, str]) -> None:
-        """Note a lost connection to that host: the next attempt starts with another host, if there is one."""
+        """Record a lost connection to that host: the next attempt starts with another host, if there is one."""
         if self.hosts[self._last] == place and len(self.hosts) > 1:
             self._connection_lost = True
             self._last = (self._last + 1) % len(self.hosts)
 
     def mark_hanging(self, index: int, reason: str) -> None:
-        """Note that a host accepts connections, but does not answer: its open connections are useless, too."""
+        """Record that a host accepts connections, but does not answer: its open connections are useless, too."""
         ROUTES.hanging.add(self.hosts[index])
         self._mark_unreachable(index, reason)
 
@@ -162,10 +162,10 @@ class Route:
                 self._last, self._connected_at[index] = index, time.monotonic()
                 self._mark_reachable(index)
                 self._set_down(None)
-                self._note_acceptance()
+                self._record_acceptance()
                 return connection
         if denial:
-            self._note_denial(_first_line(str(denial)))
+            self._record_denial(_first_line(str(denial)))
             if not missing:
                 self._set_down(None)
                 raise denial
@@ -185,15 +185,15 @@ class Route:
         reachable = ((session, index) for session, index in pairs if index not in self.unreachable)
         return itertools.chain(reachable, ((wanted[-1], index) for index in last))
 
-    def _note_denial(self, reason: str) -> None:
+    def _record_denial(self, reason: str) -> None:
         """Report the first refused connection only, also if others are accepted in between."""
         with self._lock:
             before, self.denied_at = self.denied_at, time.monotonic()
         if before is None:
             self._report_denial(reason)
 
-    def _note_acceptance(self) -> None:
-        if (denied_at := self.denied_at) is None or time.monotonic() - denied_at < _CALM_SECONDS:
+    def _record_acceptance(self) -> None:
+        if (denied_at := self.denied_at) is None or time.monotonic() - denied_at < _DENIAL_RESET_SECONDS:
             return
         with self._lock:
             before, self.denied_at = self.denied_at, None

@@ -20,7 +20,7 @@ UNKNOWN = "unknown"  # in the cookie, instead of a position: the primary failed 
 class Scope:
     """The state of one client."""
 
-    running: int = 0  # requests and tasks that use it; a task that another one waits for shares its state
+    running: int = 0  # requests and tasks that use this scope; a task that runs inline shares its caller's
     wrote: bool = False  # in this request or task
     called_function: bool = False  # in the application's own SQL; such a function may have written
     position_unknown: bool = False  # it wrote, but the primary has not yet reported the WAL position
@@ -30,7 +30,7 @@ class Scope:
     failure: BaseException | None = None  # an outage that another middleware has turned into an error page
 
     def writes(self) -> None:
-        """Note a statement that may change data."""
+        """Record a statement that may change data."""
         self.wrote = self.position_unknown = True
 
 
@@ -60,7 +60,7 @@ def begin_request(position: str | None) -> Scope:
 
 
 def task_begins(**_: Any) -> None:
-    """Receiver of a queue's signal before a task. It gets its own state, unless a request or a task waits for it."""
+    """Receiver of a queue's signal before a task. The task gets its own state, unless it runs inline."""
     if not scope().running:
         _SCOPE.set(Scope())
     scope().running += 1

@@ -1,4 +1,4 @@
-"""`path("api/health/", include("haop.django.urls"))`."""
+"""The URLs of the health endpoint: `path("api/health/", include("haop.django.urls"))`."""
 
 from django.urls import path
 

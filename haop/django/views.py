@@ -40,13 +40,13 @@ def health(request: HttpRequest) -> HttpResponse:
 
 @_probe
 def live(request: HttpRequest) -> HttpResponse:  # noqa: ARG001 - Django's signature
-    """This process answers. It does not check the databases: a restart of the application would not repair them."""
+    """Liveness probe. It does not check the databases: a restart of the application would not repair them."""
     return JsonResponse({"status": "alive"})
 
 
 @_probe
 def ready(request: HttpRequest) -> HttpResponse:  # noqa: ARG001
-    """Whether this process can answer requests: pages can at least be read."""
+    """Readiness probe: whether this process can at least serve reads."""
     ready = PROBER.health().status != "unavailable"
     return JsonResponse({"status": "ready" if ready else "not ready"}, status=200 if ready else 503)
 

@@ -1,6 +1,6 @@
-"""The addresses that a cluster over several hosts admits beside those of `haop.toml`. Pure.
+"""The `pg_hba.conf` allowlist of a multi-host cluster, in addition to the networks in `haop.toml`. Pure.
 
-They are those of its operators, and those from which its hosts connect. Each node has the list beside it.
+It has the addresses of the operators, and the source addresses of the hosts. Each node stores a copy of the list.
 """
 
 import ipaddress
@@ -12,8 +12,8 @@ from typing import TypeAlias
 from haop.model.config.hosts import HostsSpec, is_address
 
 FILE = "admitted.json"
-HOST = "host "  # with its address in haop.toml: the key of a host
-_REMARK = "  # admitted by haop"
+HOST = "host "  # prefix of a host's key; its address in haop.toml follows
+_MARKER_COMMENT = "  # admitted by haop"
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class Entry:
     """The networks of one operator or host."""
 
     networks: tuple[str, ...]
-    mark: str  # of the superuser's password at that time
+    mark: str  # fingerprint of the superuser's password when the entry was made
     version: int = 1
 
 
@@ -40,10 +40,10 @@ def merged(lists: Iterable[Admitted], seen: Mapping[str, Collection[str]], place
     """The newest entry of each operator, and of each host that `haop.toml` names.
 
     Args:
-        lists: those of the nodes.
-        seen: the addresses or networks that were just observed, by key. An operator's replace the earlier ones.
+        lists: the copies that the nodes store.
+        seen: the addresses or networks that were just observed, by key. They replace an operator's old ones.
         places: the hosts.
-        mark: of the superuser's password.
+        mark: the fingerprint of the superuser's password.
     """
     hosts = {f"{HOST}{host.address}" for host in places.machines}
     found = sorted((item for each in lists for item in each.items()), key=lambda item: item[1].version)
@@ -59,17 +59,17 @@ def merged(lists: Iterable[Admitted], seen: Mapping[str, Collection[str]], place
 
 
 def current(admitted: Admitted, mark: str) -> Admitted:
-    """Without the operators who have a former password of the superuser: that is how an operator is removed."""
+    """Drop the operators that were admitted under a former superuser password: that is how an operator is removed."""
     return {key: entry for key, entry in admitted.items() if key.startswith(HOST) or entry.mark == mark}
 
 
 def lines(admitted: Admitted, places: HostsSpec) -> list[str]:
-    """What they add to `pg_hba.conf`. Operators replicate, too: `haop move` copies a cluster through their machine."""
+    """The lines for `pg_hba.conf`. Operators may replicate: `haop move` copies a cluster through their machine."""
     if places.allow is None:
         return []
     networks = {network for entry in admitted.values() for network in entry.networks} - {*named(places)}
     return [
-        f"hostssl {database} all {network} scram-sha-256{_REMARK}"
+        f"hostssl {database} all {network} scram-sha-256{_MARKER_COMMENT}"
         for network in sorted(networks)
         for database in ("all", "replication")
     ]
@@ -79,16 +79,18 @@ def applied(settings: str, admitted: Admitted, places: HostsSpec) -> str:
     """The text of a `patroni.yml`, with these entries in place of earlier ones."""
     document = json.loads(settings)
     server = document["postgresql"]
-    server["pg_hba"] = [line for line in server["pg_hba"] if not line.endswith(_REMARK)] + lines(admitted, places)
+    server["pg_hba"] = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)] + lines(
+        admitted, places
+    )
     return json.dumps(document, indent=1)
 
 
 def parsed(text: bytes | None) -> Admitted:
-    """The list in a node's file; empty without one."""
+    """Parse a node's `FILE`; empty if the file is missing."""
     found = json.loads(text or "{}")
     return {key: Entry(tuple(each["networks"]), each["mark"], each["version"]) for key, each in found.items()}
 
 
 def written(admitted: Admitted) -> str:
-    """The text of that file."""
+    """The content of a node's `FILE`."""
     return json.dumps({key: asdict(entry) for key, entry in admitted.items()}, indent=1)

@@ -1,6 +1,9 @@
 """Logging in: the startup message, libpq's options that verify a server, passfiles, derived passwords. Pure.
 
 While a server is down, another user of the machine may listen on its port and ask for the password in clear text.
+
+libpq reports a refusal in the server's language. The SQLSTATE in the response to a startup message is the same in every
+language (PostgreSQL's manual, "Message Formats", StartupMessage and ErrorResponse).
 """
 
 import hmac
@@ -13,24 +16,24 @@ from haop.model.status import NoAnswer
 
 REQUIRE_AUTH_SINCE = 16  # the first libpq with require_auth
 
-POOLER = "haop_pooler"  # of PgBouncer: may only look up the verifiers of ordinary roles
-EXPORTER = "haop_exporter"  # of postgres_exporter: may read statistics
-METRICS = "haop_metrics"  # no role: proves to Prometheus over several hosts that the metrics are the watcher's
+POOLER = "haop_pooler"  # PgBouncer's role: may only look up the verifiers of ordinary roles
+EXPORTER = "haop_exporter"  # postgres_exporter's role: may read statistics
+METRICS = "haop_metrics"  # not a role: authenticates the watcher's metrics to Prometheus on multi-host clusters
 
 _PROTOCOL = 3 << 16
 _STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in recovery
 # pg_hba.conf has no line for this client; it may have one with TLS. Only a server that accepts connections says so.
 _NO_HBA_ENTRY = "28000"
-# The first answer is never longer.
+# The maximum size of the response to a startup message, in bytes.
 LONGEST = 2**14
 
 
 def asked(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
-    """The libpq parameters for that; SCRAM proves that the server knows the password without sending it.
+    """The libpq parameters that authenticate the server; SCRAM proves that it knows the password without sending it.
 
     Args:
         ca: the certificate file of the servers' authority; None if they have no TLS.
-        pooled: whether PgBouncer answers, which has no channel binding: its certificate alone proves it.
+        pooled: whether the server is PgBouncer, which has no channel binding: only its certificate authenticates it.
 
     >>> dict(asked("/ca.crt"))
     {'sslmode': 'verify-full', 'sslrootcert': '/ca.crt', 'channel_binding': 'require'}
@@ -43,7 +46,7 @@ def asked(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
 
 
 def variables(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
-    """The same as environment variables, which an older libpq ignores.
+    """The parameters that authenticate the server as environment variables, which an older libpq ignores.
 
     >>> dict(variables(None))
     {'PGREQUIREAUTH': 'scram-sha-256'}
@@ -52,7 +55,7 @@ def variables(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
 
 
 def line(place: Endpoint, user: str, password: str) -> str:
-    r"""The line for one role on one server, for all databases. No wildcard host: no other server gets the password.
+    r"""A passfile line for one role, one server and all databases. No wildcard host: no other server gets the password.
 
     >>> print(line(Endpoint("db1", 5432), "shop", "a:b\\c"))
     db1:5432:*:shop:a\:b\\c
@@ -61,7 +64,7 @@ def line(place: Endpoint, user: str, password: str) -> str:
 
 
 def line_of_host(host: str, user: str, password: str) -> str:
-    """The same for every port of a host."""
+    """A passfile line for every port of a host."""
     return f"{host}:*:*:{_escaped(user)}:{_escaped(password)}"
 
 
@@ -74,15 +77,9 @@ def derived_password(superuser: str, role: str) -> str:
     return hmac.digest(superuser.encode(), role.encode(), "sha256").hex()
 
 
-# The first exchange of PostgreSQL's protocol: the startup message, and the server's first answer to it. Pure.
-#
-# A client library reports a refusal in the server's own language. The SQLSTATE in the answer is the same in every
-# language (PostgreSQL's manual, "Message Formats", StartupMessage and ErrorResponse).
-
-
 @dataclass(frozen=True, slots=True)
 class FirstWord:
-    """The first answer of a running server to a new client."""
+    """The response of a running server to a startup message."""
 
     code: str | None  # SQLSTATE; None: it asks the client to authenticate
 
@@ -108,7 +105,7 @@ def request(user: str, database: str) -> bytes:
 
 
 def first_word(answer: bytes) -> FirstWord | None:
-    r"""Parse the beginning of an answer; None if it is not PostgreSQL's protocol.
+    r"""Parse the response to a startup message; None if it is not PostgreSQL's protocol.
 
     >>> first_word(b"R\0\0\0\x08\0\0\0\x0a")
     FirstWord(code=None)

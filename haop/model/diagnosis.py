@@ -13,7 +13,7 @@ Facts = TypeVar("Facts")
 
 
 class Group(StrEnum):
-    """What a check looks at."""
+    """The subject of a check."""
 
     PROJECT = "project"
     MACHINE = "machine"
@@ -23,7 +23,7 @@ class Group(StrEnum):
 
 
 class Outcome(StrEnum):
-    """How a check ended. A check with findings may still have nodes that it could not examine."""
+    """The result of a check. A check with findings may still have nodes that it could not examine."""
 
     FOUND = "found"
     NOT_EXAMINED = "not examined"
@@ -109,7 +109,7 @@ class Check(Generic[Facts]):
 def checking(
     group: Group, code: str, title: str, *, why: str, runtime: str | None = None
 ) -> Callable[[Callable[[Facts], Results]], Check[Facts]]:
-    """Turn a judging function into a check."""
+    """Decorator: turn a function from facts to results into a check."""
 
     def make(judge: Callable[[Facts], Results]) -> Check[Facts]:
         return Check(code=code, group=group, title=title, why=why, judge=judge, runtime=runtime)
@@ -123,18 +123,18 @@ def error(message: str, *, node: str | None = None, hint: str) -> Symptom:
 
 
 def warning(message: str, *, node: str | None = None, hint: str) -> Symptom:
-    """Less than `haop.toml` asks for."""
+    """The cluster provides less than `haop.toml` specifies."""
     return Symptom(severity=Severity.WARNING, message=message, node=node, hint=hint)
 
 
 def info(message: str, *, node: str | None = None, hint: str) -> Symptom:
-    """Good to know."""
+    """No problem; for information only."""
     return Symptom(severity=Severity.INFO, message=message, node=node, hint=hint)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """A line as the server reads it."""
+    """A line of `pg_hba.conf`, from `pg_hba_file_rules`."""
 
     line: int
     kind: str  # local, host, hostssl, ...
@@ -165,7 +165,7 @@ def judge_rules(rules: Sequence[Rule]) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerSeen:
-    """What a server reports about itself, beyond `haop status`."""
+    """A server's state, beyond the facts of `haop status`."""
 
     in_recovery: bool
     settings: Mapping[str, str]  # as pg_settings has them, sizes in bytes
@@ -183,7 +183,7 @@ class ServerSeen:
     collations: tuple[str, ...] = ()  # objects whose collation version has changed
     slots: tuple[Slot, ...] = ()
     replay: str = "not paused"
-    leftovers: tuple[str, ...] = ()  # folders that an interrupted clone left beside the data directory
+    leftovers: tuple[str, ...] = ()  # folders that an interrupted clone left next to the data directory
     wal_bytes: int = 0  # size of pg_wal
     skew_seconds: float = 0.0  # its clock minus haop's
     skew_within_seconds: float = 0.0  # possible error of the skew: half of the query's duration
@@ -211,7 +211,7 @@ class MountSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ContainerSeen:
-    """What Docker reports about a container."""
+    """A container's state, from `docker inspect`."""
 
     running: bool  # and not paused
     restart: str
@@ -229,7 +229,7 @@ class ContainerSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VoterSeen:
-    """What a member of etcd reports about itself."""
+    """The version and disk latency of an etcd member."""
 
     version: str
     fsync_seconds: float  # the mean time to write to its disk
@@ -237,11 +237,11 @@ class VoterSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutlookSeen:
-    """What a node sees from its container, in a cluster over several hosts."""
+    """Connectivity, packages and watchdog, probed from a node's container in a multi-host cluster."""
 
-    trips: Mapping[str, float]  # each service of the other hosts with its port, "db2:5432": seconds of a round trip
-    closed: Mapping[str, str]  # the same, those that it cannot connect to: the reason
-    packages: Mapping[str, str]  # what its image has installed, with versions
+    trips: Mapping[str, float]  # round-trip seconds, by service and port on other hosts ("db2:5432")
+    closed: Mapping[str, str]  # the connection error, by unreachable service and port
+    packages: Mapping[str, str]  # the packages in its image, with their versions
     watchdog: str = "missing"  # or read-only, other (no watchdog), idle, armed
 
 

@@ -24,7 +24,7 @@ def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
     own = own_place(spec, node.server.data_directory)
     for place in node.server.places:
         if any(
-            PurePosixPath(place.path or "/").is_relative_to(each) for each in (str(own), *_own_settings(spec, place))
+            PurePosixPath(place.path or "/").is_relative_to(each) for each in (str(own), *_managed_folders(spec, place))
         ):
             continue
         if place.kind == "tablespace":
@@ -38,8 +38,8 @@ def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
             )
 
 
-def _own_settings(spec: ClusterSpec, place: Place) -> tuple[str, ...]:
-    """Where haop itself lets settings point to: over several hosts they are in a file, not in the command line."""
+def _managed_folders(spec: ClusterSpec, place: Place) -> tuple[str, ...]:
+    """The folders that haop's own settings use: on several hosts these are in a file, not on the command line."""
     return ("/etc/haop", "/var/run/postgresql") if spec.hosts and place.kind == "setting" else ()
 
 
@@ -54,7 +54,7 @@ def require_own_data(spec: ClusterSpec, status: ClusterStatus, names: Collection
     """Make sure that these nodes have all their data in their volumes, before their containers are removed.
 
     Raises:
-        Refused: a container of theirs has data beside its volume.
+        Refused: a node's container has data outside its volume.
     """
     for node in status.reachable if spec.deployment.in_containers else ():
         for finding in of_node(spec, node) if node.name in names else ():

@@ -32,8 +32,8 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     findings = [
         *_fences(status),
         *_primaries(status),
-        *_lost(status),
-        *_differences(spec, status),
+        *_missing_folder(status),
+        *_mismatches(spec, status),
         *_durability(spec, status),
         *_tls(status),
         *_archiving(status),
@@ -83,7 +83,7 @@ def _primaries(status: ClusterStatus) -> Iterator[Finding]:
     elif len(primaries) > 1:
         ahead, behind = primaries[-1], primaries[0]
         hint = f"{ahead.name} is ahead; make {behind.name} a standby: haop rejoin {behind.name} (discards its writes)"
-        if ahead.server.timeline == behind.server.timeline:  # WAL positions say nothing then
+        if ahead.server.timeline == behind.server.timeline:  # then WAL positions are not comparable
             hint = "neither is ahead: find out which node clients write to; make the other a standby: haop rejoin NODE"
         message = ", ".join(f"{node.name} (timeline {node.server.timeline})" for node in primaries)
         message = f"more than one node accepts writes: {message}"
@@ -102,12 +102,12 @@ def lost(services: Mapping[str, ServiceState]) -> tuple[str, str] | None:
     )
 
 
-def _lost(status: ClusterStatus) -> Iterator[Finding]:
+def _missing_folder(status: ClusterStatus) -> Iterator[Finding]:
     if problem := lost({node.name: node.service for node in status.nodes}):
         yield Finding(code="folder-lost", severity=Severity.ERROR, message=problem[0], hint=problem[1])
 
 
-def _differences(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
+def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     nodes = list(status.reachable)
     versions = {node.server.version_num for node in nodes}
     if len(versions) > 1:
@@ -123,7 +123,7 @@ def _differences(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="foreign-node",
             severity=Severity.ERROR,
             message="the nodes belong to different clusters: their system identifiers differ",
-            hint=f"find out which node has the wrong data; {_removal(spec)}; then clone it again: haop up",
+            hint=f"find out which node has the wrong data; {_removal_hint(spec)}; then clone it again: haop up",
         )
     if without := [node.name for node in nodes if not node.server.checksums]:
         # An adopted database may have none: wal_log_hints lets pg_rewind work without them.
@@ -137,7 +137,7 @@ def _differences(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
         )
 
 
-def _removal(spec: ClusterSpec) -> str:
+def _removal_hint(spec: ClusterSpec) -> str:
     """How to remove the data of the wrong node; a volume cannot be moved."""
     if spec.deployment.in_containers:
         return f"haop down; docker volume rm {spec.name}_NODE"
@@ -151,7 +151,9 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     if ARCHIVE not in primary.server.synchronous_standby_names:
         problem = "commits do not wait for the archive: if all nodes were lost now, so would be the last writes"
     elif not archive or archive.state != "streaming":
-        problem = "the archive does not receive: commits wait until it does, or until the guard lets them go on"
+        problem = (
+            "WAL archiving has stopped; commits are blocked (zero_loss) until it resumes or the guard releases them"
+        )
     if spec.zero_loss and problem:
         hint = "haop up; if the archive cannot receive: haop logs --node backup"
         yield Finding(code="zero-loss-off", severity=Severity.ERROR, message=problem, node="backup", hint=hint)
@@ -194,7 +196,7 @@ def _tls(status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _archiving(status: ClusterStatus) -> Iterator[Finding]:
-    """Names no node, so that a switchover stays possible."""
+    """The finding names no node, so that a switchover stays possible."""
     for node in status.primaries:
         archiving = node.server.archiving
         if archiving and (archiving.failing or archiving.waiting_seconds > ARCHIVING_SECONDS):
@@ -258,7 +260,7 @@ def _unreachable(node: Unreachable) -> Finding:
 
 
 def _remark(node: Unreachable) -> str:
-    """What the runtime knows about the node, unless the reason says it already."""
+    """The runtime's remark about the node, unless the reason already contains it."""
     return f" ({node.service.remark})" if node.service.remark and node.service.remark not in node.reason else ""
 
 
@@ -358,9 +360,9 @@ def assess_containers(
     nodes = {node.name: node.service for node in status.nodes}
     return (
         *_memory({**nodes, **addons}, set(nodes)),
-        *_cut(nodes),
+        *_disconnected(nodes),
         *_images(nodes),
-        *_addons(spec, addons),
+        *_sidecars(spec, addons),
         *_secrets(spec),
     )
 
@@ -381,7 +383,7 @@ def _memory(services: Mapping[str, ServiceState], nodes: set[str]) -> Iterator[F
             )
 
 
-def _cut(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
+def _disconnected(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
     for name, service in nodes.items():
         if service.state is State.RUNNING and service.problem is Problem.CUT_OFF:
             yield Finding(
@@ -406,7 +408,7 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
         )
 
 
-def _addons(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[Finding]:
+def _sidecars(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[Finding]:
     for name, service in addons.items():
         if service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state

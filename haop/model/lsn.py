@@ -31,13 +31,13 @@ class Lsn:
         return cls((int(match[1], 16) << 32) + int(match[2], 16))
 
     def segment(self, timeline: int, size: int) -> str:
-        """The name of the file of WAL that has this position.
+        """The name of the WAL segment that contains this position.
 
         >>> Lsn.parse("1/2000028").segment(1, 2**24)
         '000000010000000100000002'
         """
-        number, of = self.position // size, 2**32 // size
-        return f"{timeline:08X}{number // of:08X}{number % of:08X}"
+        number, per_log = self.position // size, 2**32 // size
+        return f"{timeline:08X}{number // per_log:08X}{number % per_log:08X}"
 
     def __sub__(self, other: "Lsn") -> int:
         return self.position - other.position

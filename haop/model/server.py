@@ -1,4 +1,4 @@
-"""What one PostgreSQL server reports about itself."""
+"""The replication state of one PostgreSQL server."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -9,8 +9,6 @@ from haop.model.service import Endpoint
 
 
 class Role(StrEnum):
-    """The role that a server reports itself."""
-
     PRIMARY = "primary"
     STANDBY = "standby"
 
@@ -38,7 +36,7 @@ class Slot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fork:
-    """Where a timeline ended: a line of the timeline's history file."""
+    """The switchpoint at which a timeline ended: a line of a timeline history file."""
 
     timeline: int
     at: Lsn
@@ -64,7 +62,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
-    """What a PostgreSQL server reported about itself, at one moment."""
+    """The state that a PostgreSQL server reported at one moment."""
 
     role: Role
     timeline: int
@@ -84,7 +82,7 @@ class Server:
     replay_awaits: str | None = None  # of a standby: the wait event of its replay
     delay: str | None = None  # of a standby that replays late on purpose: its recovery_min_apply_delay
     forks: tuple[Fork, ...] = ()
-    inserted: Lsn | None = None  # of a primary: the end of its WAL, of which the last may be in memory only
+    inserted: Lsn | None = None  # of a primary: the end of its WAL, which may not be written to disk yet
     oldest_wal: Lsn | None = None  # of a primary: the start of its oldest WAL segment
     archiving: Archiving | None = None  # of a primary with an archive
     upstream: Endpoint | None = None  # of a standby: the host and port in its primary_conninfo
@@ -98,7 +96,7 @@ class Server:
 
     @property
     def confirming(self) -> frozenset[str]:
-        """The receivers of its WAL that are streaming and synchronous."""
+        """The application names of the synchronous standbys that are streaming."""
         synchronous = (sender for sender in self.senders if sender.sync_state in {"sync", "quorum"})
         return frozenset(sender.application_name for sender in synchronous if sender.state == "streaming")
 
@@ -116,7 +114,7 @@ class Server:
 
 
 def version(number: int) -> str:
-    """PostgreSQL's version number as people write it.
+    """PostgreSQL's version number as MAJOR.MINOR.
 
     >>> version(150018)
     '15.18'

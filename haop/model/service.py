@@ -8,10 +8,10 @@ from pathlib import Path, PurePosixPath
 
 
 class Kind(StrEnum):
-    """What a service is to the cluster."""
+    """The kind of a service."""
 
-    NODE = "node"  # a server of the database
-    SIDECAR = "sidecar"  # what runs beside the nodes
+    NODE = "node"  # a PostgreSQL server
+    SIDECAR = "sidecar"  # any other service
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,7 +28,7 @@ class HealthCheck:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Volume:
-    """A service's own data: their mount point, and their source if haop did not create it."""
+    """A service's data volume: its mount point, and its source if haop did not create it."""
 
     target: str
     source: str | None = None  # the name of a volume, or a folder of this machine
@@ -82,7 +82,7 @@ class State(StrEnum):
 
 
 class Problem(StrEnum):
-    """What is wrong with a service, as far as its runtime can tell."""
+    """A problem of a service that its runtime can detect."""
 
     OUT_OF_MEMORY = "out of memory: the kernel killed it"
     CUT_OFF = "disconnected from the network"
@@ -95,7 +95,7 @@ class ServiceState:
 
     state: State
     fenced: bool = False
-    remark: str | None = None  # how it stopped, or what is wrong while it is running
+    remark: str | None = None  # how it stopped, or its problem while it is running
     image: str | None = None  # name and digest, of a container
     origin: str | None = None  # the project's folder that it was started from, while it is running
     files_missing: bool = False  # its files in that folder are gone: it cannot be restarted
@@ -106,7 +106,7 @@ class ServiceState:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """The last unexpected end of a service."""
+    """The last unexpected exit of a service."""
 
     at: datetime
     service: str
@@ -118,12 +118,12 @@ ENDED = "its process ended"
 
 @dataclass(frozen=True, slots=True)
 class Exit:
-    """The end of a service's process, reported by the runtime at once."""
+    """The exit of a service's process, reported by the runtime at once."""
 
     service: str
     at: float  # monotonic clock, seconds
     how: str  # "exit code 137, out of memory"; ENDED if the runtime knows no more
-    told: bool = False  # whether this end was reported before, without the reason
+    told: bool = False  # whether this exit was reported before, without the reason
 
 
 @dataclass(frozen=True, slots=True, order=True)

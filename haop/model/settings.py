@@ -1,4 +1,9 @@
-"""PostgreSQL settings that haop computes: pending restarts, its sessions' options, synchronous standbys. Pure."""
+"""PostgreSQL settings that haop computes: pending restarts, its sessions' options, synchronous standbys. Pure.
+
+Every session of haop sets the settings that its statements rely on in the connection string. There they override
+`postgresql.conf`, ALTER DATABASE and ALTER ROLE ... SET (PostgreSQL's manual, "Parameter Interaction via the Command
+Line"). haop sets nothing in an application's session.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -65,7 +70,6 @@ class Pending:
         return self.name in AT_LEAST_THE_PRIMARYS and not self.lowered
 
     def __str__(self) -> str:
-        """The change, for a message."""
         return f"{self.name} {self.current} → {self.wanted}"
 
 
@@ -117,19 +121,13 @@ class Restarts:
         return [name for name in self.nodes if change in map(str, self.settings[name])]
 
 
-# The settings that every session of haop sets at its start, because its statements rely on them. Pure.
-#
-# Settings in the connection string override `postgresql.conf`, ALTER DATABASE and ALTER ROLE ... SET (PostgreSQL's
-# manual, "Parameter Interaction via the Command Line"). haop sets nothing in an application's session.
-
-
 def own(major: int) -> Mapping[str, str]:
     """The settings of a session of any of haop's roles on a server of that major version."""
     return {**_COMMON, **({"transaction_timeout": "0"} if major >= 17 else {})}
 
 
 def superuser(major: int) -> Mapping[str, str]:
-    """The same for the superuser. From 17 on, a login event trigger may refuse sessions."""
+    """The settings of a superuser's session. From 17 on, a login event trigger may refuse sessions."""
     return {**own(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
 
 
@@ -154,7 +152,7 @@ def options(settings: Mapping[str, str]) -> str:
 
 
 def quorum(names: Iterable[str]) -> str:
-    """The value that lets a commit wait for any one of these standbys; with the archive, for all of these names.
+    """The `synchronous_standby_names` that waits for any one of these standbys; with the archive, for all names.
 
     >>> quorum(["db3", "db2"])
     'ANY 1 ("db2", "db3")'
@@ -175,8 +173,8 @@ def possible(names: Collection[str], rank: Callable[[str], object] = str) -> fro
     (['db2', 'db3'], ['db2', 'haop_archive'])
 
     Args:
-        names: of the standbys, and the archive.
-        rank: the standby with the lowest one is taken.
+        names: the names of the standbys and of the archive.
+        rank: a sort key; the standby with the lowest value is chosen.
     """
     if ARCHIVE not in names:
         return frozenset(names)

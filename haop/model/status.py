@@ -139,7 +139,7 @@ class ClusterStatus:
         )
 
     def lacks_wal(self, name: str) -> bool:
-        """Whether that standby asks for WAL that the primary has removed. Its slot may not tell: Patroni replaces it.
+        """Whether that standby asks for WAL that the primary has removed. Patroni recreates slots, which hides it.
 
         A standby without a received position still replays the WAL that it has, and has not asked yet.
         """
@@ -163,7 +163,7 @@ class ClusterStatus:
 
     @property
     def held_standbys(self) -> tuple[str, ...]:
-        """A sentence for each standby that does not connect yet; see `waits`."""
+        """A sentence for each standby that does not connect yet; see `replay_hold`."""
         reasons = ((node.name, self.replay_hold(node.name)) for node in self.standbys)
         return tuple(f"{name} is not streaming yet: {reason}" for name, reason in reasons if reason)
 
@@ -182,7 +182,7 @@ class ClusterStatus:
         return max(0, ahead) if node.server.timeline == primary.server.timeline else 0
 
     def lacks(self, at: Lsn, timeline: int) -> bool:
-        """Whether the primary's history does not include that position of that timeline; see `leads_to`."""
+        """Whether the primary's history does not include that position of that timeline; see `history_includes`."""
         if self.primary is None:
             return False
         server = self.primary.server
@@ -259,13 +259,13 @@ def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iter
 
 
 def refusal(node: Unreachable) -> str:
-    """That the server is running, and why it refuses haop."""
+    """The message for a running server that refuses haop's connections."""
     role = " as primary" if node.has_primary_data else ""
     return f"{node.name} is running{role}, but refuses haop's connections: {node.reason}"
 
 
 def remedy(node: Unreachable) -> str:
-    """What makes the server accept haop again; a failover is never the answer."""
+    """The hint for a server that refuses haop's connections; a failover never helps."""
     if node.code == FULL:
         return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"
     if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text

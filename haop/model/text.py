@@ -54,7 +54,7 @@ def sparkline(counts: tuple[int, ...]) -> str:
 
 
 def escape_controls(text: str) -> str:
-    r"""Escape control characters in names that others have chosen, so that the terminal prints them.
+    r"""Escape control characters in untrusted text, so that the terminal does not interpret them.
 
     >>> escape_controls("a\x1b[2Jb\u202ec")
     'a\\x1b[2Jb\\u202ec'
@@ -63,7 +63,7 @@ def escape_controls(text: str) -> str:
 
 
 def shortened(text: str, most: int = 300) -> str:
-    """The beginning of a text that others have chosen, without control characters.
+    """Truncate untrusted text, and escape its control characters.
 
     >>> shortened("a" * 500, 3)
     'aaa…'
@@ -72,7 +72,7 @@ def shortened(text: str, most: int = 300) -> str:
 
 
 def one_line(text: str) -> str:
-    r"""The same for text that must stay on one line: newlines and tabs are escaped, too.
+    r"""Escape control characters, including newlines and tabs, for text that must stay on one line.
 
     >>> one_line("orders\nerror: no primary")
     'orders\\nerror: no primary'

@@ -1,4 +1,4 @@
-"""PostgreSQL: connections, queries, and the statements that change replication.
+"""PostgreSQL: connections, queries, and the statements that change replication. Begin with `connection.py`.
 
-Outside of this package, only the drills' workload and the Django kit import psycopg.
+Queries are in `sql/`; `observe.py` reads the state of a server, and `replication.py` changes it.
 """

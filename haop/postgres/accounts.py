@@ -9,7 +9,7 @@ from haop.project import Project, Secrets
 
 
 class Accounts:
-    """Passwords as `.env` has them; the certificate that vouches for the servers once there is one."""
+    """Logins with the passwords of `.env`, and with the cluster's CA certificate once it exists."""
 
     def __init__(self, project: Project, secrets: Secrets) -> None:
         self._spec = project.spec
@@ -18,7 +18,7 @@ class Accounts:
 
     @property
     def admin(self) -> Login:
-        """The superuser that is kept for haop."""
+        """The superuser that is reserved for haop."""
         return Login(
             user="postgres",
             password=self._secrets.postgres_password,
@@ -28,13 +28,13 @@ class Accounts:
 
     @property
     def reader(self) -> Login:
-        """Reads the contents of tables: what their owners have put into them runs with no more rights than that."""
+        """The read-only role for table contents: functions of the tables' owners run with only its privileges."""
         settings = session.own(self._spec.postgres)
         return replace(self.admin, user=READER, password=self._secrets.reader_password, session=settings)
 
     @property
     def own_roles(self) -> tuple[str, ...]:
-        """The roles that only haop connects as; replication's is another matter."""
+        """The roles that only haop connects as, without the replication role."""
         return "postgres", self._secrets.rewind_user, self._secrets.monitor_user, READER
 
     @property

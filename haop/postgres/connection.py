@@ -34,7 +34,7 @@ _PREFIX = re.compile(r"^connection failed: (connection to server at .*? failed: 
 T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 
-_SPARE_SECONDS = 10.0  # a session that was silent for longer may have lost its server without a word
+_SPARE_SECONDS = 10.0  # a session that was idle for longer may have lost its server unnoticed
 
 
 class Unanswered(ConnectionFailed):
@@ -47,20 +47,20 @@ class Unanswered(ConnectionFailed):
 
 
 def first_response(endpoint: Endpoint, user: str, database: str) -> FirstWord | None:
-    """The server's first response to a new client; None if no server listens or responds in time."""
-    with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=CONNECT_SECONDS) as link:
-        link.sendall(request(user, database))
-        return first_word(link.recv(LONGEST))
+    """The server's response to a startup message; None if no server listens or responds in time."""
+    with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=CONNECT_SECONDS) as sock:
+        sock.sendall(request(user, database))
+        return first_word(sock.recv(LONGEST))
     return None
 
 
-def connection_failure(error: psycopg.Error, word: FirstWord | None) -> Unanswered:
+def connection_failure(error: psycopg.Error, response: FirstWord | None) -> Unanswered:
     """The failure of a connection attempt, from the driver's error and the server's first response."""
     if isinstance(error, psycopg.errors.ConnectionTimeout):
         return Unanswered(NoAnswer.SILENT, reason(error))
-    if word is None:
+    if response is None:
         return Unanswered(NoAnswer.REFUSED, reason(error))
-    return Unanswered(word.kind, reason(error, word.code), word.code)
+    return Unanswered(response.kind, reason(error, response.code), response.code)
 
 
 def failed(error: psycopg.Error) -> Unanswered:
@@ -72,7 +72,7 @@ def failed(error: psycopg.Error) -> Unanswered:
 
 
 def ended(code: str | None) -> NoAnswer:
-    """How a session ended, from the SQLSTATE that the server sent."""
+    """Classify the end of a session by the SQLSTATE that the server sent."""
     if code == ADMINISTRATOR:
         return NoAnswer.ENDED
     return NoAnswer.LOST if code and code.startswith("57P") else NoAnswer.BROKEN
@@ -142,7 +142,6 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
     answer_seconds = ANSWER_SECONDS
 
     def wait(self, gen: PQGen[T], interval: float = 0.1, timeout: float | None = None) -> T:
-        """Wait for the answer, with a time limit."""
         try:
             return super().wait(gen, interval, timeout=self.answer_seconds if timeout is None else timeout)
         except psycopg.OperationalError as error:
@@ -201,10 +200,10 @@ def opened(
             return open_connection(endpoint, login, name=name, answer_seconds=answer_seconds)
         except psycopg.Error as error:
             timed_out = isinstance(error, psycopg.errors.ConnectionTimeout)
-            word = None if timed_out else first_response(endpoint, login.user, login.database)
+            response = None if timed_out else first_response(endpoint, login.user, login.database)
             # A server that was starting or had no free connection a moment ago may accept one now.
-            if last or not (word and word.welcome):
-                raise connection_failure(error, word) from error
+            if last or not (response and response.welcome):
+                raise connection_failure(error, response) from error
     raise AssertionError("unreachable")
 
 
@@ -225,25 +224,25 @@ def connected(
 
 
 class Sessions:
-    """Idle sessions, used only within `kept`: an old one does not prove that a login works."""
+    """Idle sessions, which are reused only within `kept`: an old session does not prove that a login works."""
 
     def __init__(self) -> None:
         self._idle: dict[Endpoint, BoundedConnection] = {}
         self._spare: dict[Endpoint, tuple[BoundedConnection, float]] = {}  # and when it last answered
-        self._keepers = 0
+        self._open_blocks = 0
         self._lock = threading.Lock()
 
     @contextmanager
     def kept(self) -> Iterator[None]:
-        """Use sessions again, until the last such block ends."""
+        """Reuse sessions until the last open block of this kind exits."""
         with self._lock:
-            self._keepers += 1
+            self._open_blocks += 1
         try:
             yield
         finally:
             with self._lock:
-                self._keepers -= 1
-                while self._idle and not self._keepers:
+                self._open_blocks -= 1
+                while self._idle and not self._open_blocks:
                     self._idle.popitem()[1].close()
 
     @contextmanager
@@ -257,19 +256,19 @@ class Sessions:
             except psycopg.Error as error:
                 raise failed(error) from error
             with self._lock:
-                if self._keepers and not session.closed and self._idle.setdefault(endpoint, session) is session:
+                if self._open_blocks and not session.closed and self._idle.setdefault(endpoint, session) is session:
                     closing.pop_all()
 
     def prepare(self, endpoint: Endpoint, login: Login, warm_up: Callable[[BoundedConnection], object]) -> None:
-        """Have a session ready for a `kept` block that begins within the next seconds. Call it again to prolong that.
+        """Open a spare session for a `kept` block that begins within seconds. Call it again to keep the session.
 
         Args:
-            endpoint: of the server; one thread at a time for each.
+            endpoint: the server; only one thread at a time may prepare each server.
             login: as for `connected`.
-            warm_up: gets a new session: the first statements of a session take several times as long as later ones.
+            warm_up: runs on a new session, whose first statements take several times as long as later ones.
 
         Raises:
-            Unanswered: there is no session.
+            Unanswered: the session could not be opened, or has failed.
         """
         with ExitStack() as closing:
             old = self._take_spare(endpoint)
@@ -285,13 +284,13 @@ class Sessions:
             closing.pop_all()
 
     def release(self, endpoint: Endpoint) -> None:
-        """End what `prepare` has begun."""
+        """Close the spare session that `prepare` opened."""
         if session := self._take_spare(endpoint):
             session.close()
 
     def _take(self, endpoint: Endpoint) -> BoundedConnection | None:
         with self._lock:
-            if not self._keepers:
+            if not self._open_blocks:
                 return None
             session = self._idle.pop(endpoint, None)
         return _if_open(session) if session else self._take_spare(endpoint)
@@ -307,7 +306,7 @@ class Sessions:
 def _if_open(session: BoundedConnection) -> BoundedConnection | None:
     poll = select.poll()
     poll.register(session.fileno(), select.POLLIN)
-    if poll.poll(0):  # a server has nothing to say to an idle session but that it ends
+    if poll.poll(0):  # a server sends data to an idle session only to terminate it
         session.close()
         return None
     return session
@@ -317,5 +316,5 @@ def _if_open(session: BoundedConnection) -> BoundedConnection | None:
 def query(name: str) -> LiteralString:
     """The text of `haop/postgres/sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
     folder, _, file = name.rpartition("/")
-    # The file travels with the package, so its text is as literal as this module's.
+    # The file ships with the package, so its text is as trusted as a literal in this module.
     return (Path(__file__).parents[1] / (folder or "postgres") / "sql" / f"{file}.sql").read_text(encoding="utf-8")

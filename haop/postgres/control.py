@@ -37,8 +37,8 @@ def parse(content: bytes) -> Control:
     if len(content) < _HEAD.size:
         hint = "the data directory is damaged; clone it again: haop rebuild NODE"
         raise HaopError("the control file is truncated", hint=hint)
-    system, *_, state, _, checkpoint, _, timeline, needed, its_timeline = _HEAD.unpack_from(content)
+    system, *_, state, _, checkpoint, _, timeline, needed, needed_timeline = _HEAD.unpack_from(content)
     # A primary that is stopped during crash recovery is "shut down in recovery", too. It has no minimum recovery
     # position once it has written a checkpoint.
     standby = state == _IN_ARCHIVE_RECOVERY or (state == _SHUT_DOWN_IN_RECOVERY and bool(needed))
-    return Control(str(system), state == _SHUT_DOWN, standby, timeline, Lsn(checkpoint), Lsn(needed), its_timeline)
+    return Control(str(system), state == _SHUT_DOWN, standby, timeline, Lsn(checkpoint), Lsn(needed), needed_timeline)

@@ -17,7 +17,7 @@ _SECONDS = 10.0
 
 
 def server(endpoint: Endpoint, login: Login, database: str) -> ServerSeen:
-    """Ask a server for everything, over one short connection and a second one to the application's database.
+    """Collect the facts for `haop doctor`, over one connection and a second one to the application's database.
 
     Raises:
         ConnectionFailed: the server did not answer.
@@ -54,7 +54,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerSeen:
 
 
 def differing_collations(connection: BoundedConnection) -> set[str]:
-    """What this server sorts differently from the one that has built the indexes."""
+    """The databases and collations whose collation version differs from the one that built the indexes."""
     return {row[0] for row in connection.execute(query("collations"))}
 
 
@@ -69,16 +69,16 @@ def _application(endpoint: Endpoint, login: Login) -> tuple[set[str], dict[str, 
 
 
 def hba_rules(connection: BoundedConnection) -> tuple[Rule, ...]:
-    """The lines, in order. Raises the driver's errors."""
+    """The rules of `pg_hba.conf`, in order. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return tuple(Rule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
 
 
 def is_disk_full(endpoint: Endpoint, admin: Login) -> bool:
-    """Whether the server says so; False if it does not answer, which the next observation reports."""
+    """Whether a test write fails with disk_full; False if the server does not answer: the next probe reports that."""
     try:
-        with connected(endpoint, admin) as link:
-            link.execute(query("room"))
+        with connected(endpoint, admin) as connection:
+            connection.execute(query("room"))
     except Unanswered as error:
         return error.code == DISK_FULL
     return False

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from haop.model.service import LogLine
 
-_WORDS = {
+_TRANSLATED_LEVELS = {
     "DEBUG": "გამართვა 디버그 ОТЛАДКА НАЛАГОДЖЕННЯ 调试 除錯",
     "INFO": "ინფორმაცია 정보 ИНФОРМАЦИЯ ІНФОРМАЦІЯ 信息 資訊",
     "NOTICE": "HINWEIS NOTIFICA 알림 ЗАМЕЧАНИЕ NOTIS ПОВІДОМЛЕННЯ 注意",
@@ -25,7 +25,7 @@ _WORDS = {
 }  # fmt: skip
 # Maps each translated level to the English one.
 ENGLISH: Mapping[str, str] = {
-    word: english for english, words in _WORDS.items() for word in (english, *words.split())
+    word: english for english, words in _TRANSLATED_LEVELS.items() for word in (english, *words.split())
 } | {f"DEBUG{number}": "DEBUG" for number in range(1, 6)}
 
 # The levels of "haop logs --level", from the least to the most urgent (PostgreSQL's manual, table "Message Severity").
@@ -72,7 +72,7 @@ def parse(lines: Iterable[str], node: str, after: LogLine | None = None) -> Iter
         if match and level and level not in _CONTINUATIONS:
             at = datetime.fromisoformat(f"{match['at']}+00:00")
             if entry:
-                yield _whole(replace(entry, at=at) if entry.at == _EPOCH else entry, more)
+                yield _joined(replace(entry, at=at) if entry.at == _EPOCH else entry, more)
             code = None if match["code"] == _NO_ERROR else match["code"]
             client, text = match["client"] or match["former"], match["text"]
             by_script = not client and not match["code"] and text.startswith("haop: ")
@@ -82,10 +82,10 @@ def parse(lines: Iterable[str], node: str, after: LogLine | None = None) -> Iter
             more.append(f"{level}: {match['text']}" if match else line)
             entry = entry or (replace(after, message="") if after else LogLine(_EPOCH, node, "log", ""))
     if entry:
-        yield _whole(entry, more)
+        yield _joined(entry, more)
 
 
-def _whole(entry: LogLine, more: list[str]) -> LogLine:
+def _joined(entry: LogLine, more: list[str]) -> LogLine:
     return replace(entry, message="\n".join([entry.message, *more]).lstrip("\n")) if more else entry
 
 
@@ -119,7 +119,7 @@ def merged(logs: Iterable[Iterable[LogLine]], since: datetime | None) -> Iterato
 
 
 def older_than(since: datetime) -> Callable[[bytes], bool | None]:
-    """A function that tells whether the entry of a line is older; None if no entry starts on that line."""
+    """A predicate: whether the entry of a line is older; None if no entry starts on that line."""
     floor = since.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3].encode()
     return lambda line: match[1] < floor if (match := _BEGIN.match(line)) else None
 

@@ -38,7 +38,7 @@ def ask(connection: BoundedConnection) -> Server:
 
 
 def senders(connection: BoundedConnection) -> tuple[Sender, ...]:
-    """Only the receivers of the server's WAL."""
+    """The rows of `pg_stat_replication`."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return _senders(cursor)
 
@@ -49,7 +49,7 @@ def forks(history: str) -> tuple[Fork, ...]:
     >>> forks("1\t0/3000148\tno recovery target specified\n")
     (Fork(timeline=1, at=Lsn(position=50331976)),)
 
-    After a recovery along timeline 2 to a position on timeline 1, the file has the former end of that.
+    After a recovery along timeline 2 to a position on timeline 1, the file still has the former end of timeline 1.
 
     >>> [str(fork.at) for fork in forks("1 0/5000000 x\n2 0/3000000 x\n")]
     ['0/3000000', '0/3000000']

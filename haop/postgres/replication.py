@@ -22,7 +22,7 @@ _PLACEHOLDER = "# of another node"
 
 # Prefix of the setting that keeps the previous value in postgresql.auto.conf until `put_back`; "" means no value.
 _BACKUP_PREFIX = "haop.before_"
-# The query of a page blocks replay for less than this and may finish.
+# A web request's query blocks replay for less than this, and may finish.
 _GRACE_SECONDS = 0.05
 _OVERRIDDEN = ("recovery_min_apply_delay", "restore_command")
 _AUTO_CONF = """
@@ -96,7 +96,7 @@ def _set(connection: BoundedConnection, **settings: str) -> None:
 
 
 def forget_settings(connection: BoundedConnection) -> None:
-    """Remove what another engine has set on these data: whom to follow, and for whom commits wait."""
+    """Reset the replication settings that another engine left in `postgresql.auto.conf`."""
     names = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names", "restore_command")
     found = connection.execute(
         "SELECT name FROM pg_file_settings WHERE sourcefile LIKE '%%postgresql.auto.conf' AND name = ANY(%s)",
@@ -124,7 +124,7 @@ def write_token(connection: BoundedConnection, token: str) -> Lsn:
     """Write a token to the WAL, wait until it is flushed, and return a position after it.
 
     A logical decoding message is a WAL record that changes no table and that every standby replays. From then on
-    the session's commits wait for no standby: those that confirm may be away.
+    the session's commits wait for no standby: the synchronous standbys may be down.
     """
     connection.execute("SET synchronous_commit = local")
     connection.execute("SELECT pg_logical_emit_message(true, 'haop', %s)", [token])
@@ -157,7 +157,7 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     """Make a standby restore WAL segments and history files from a folder that its server can read.
 
     Within this block the standby has no upstream: replay would wait while the WAL receiver tries to reach a node that
-    is down. A replay delay is switched off. `restore_command` and the delay stay changed until `replay.put_back`.
+    is down. A replay delay is switched off. `restore_command` and the delay stay changed until `put_back`.
 
     Raises:
         HaopError: the folder's name cannot be written in a setting.
@@ -247,18 +247,18 @@ def advance(connection: BoundedConnection) -> Advance:
 def received(connection: BoundedConnection, lsn: Lsn) -> bool:
     """Whether a standby has flushed the record that begins at that position."""
     # Since it was started it may have received nothing.
-    has = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) > %s::pg_lsn"
-    row = connection.execute(has, [str(lsn)]).fetchone()
+    statement = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) > %s::pg_lsn"
+    row = connection.execute(statement, [str(lsn)]).fetchone()
     return bool(row and row[0])
 
 
 def has_sent(connection: BoundedConnection, slot: str, lsn: Lsn) -> bool:
-    """Whether the reader of a slot of the primary has everything up to that position, as it last reported."""
-    ask = (
+    """Whether the consumer of a slot on the primary has written the WAL up to that position, as it last reported."""
+    statement = (
         "SELECT write_lsn >= %s::pg_lsn FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid"
         " WHERE slot_name = %s"
     )
-    row = connection.execute(ask, [str(lsn), slot]).fetchone()
+    row = connection.execute(statement, [str(lsn), slot]).fetchone()
     return bool(row and row[0])
 
 
@@ -297,9 +297,9 @@ def release(connection: BoundedConnection, clock: Clock = SYSTEM_CLOCK) -> int:
 
 
 def wake(connection: BoundedConnection) -> None:
-    """End the pause between two attempts to get WAL; a reload does that.
+    """Interrupt `wal_retrieve_retry_interval` with a reload.
 
-    A standby that is promoted while it tries to stream makes one more (xlogrecovery.c, "WaitForWALToBecomeAvailable").
+    A standby that is promoted while it tries to stream retries once (xlogrecovery.c, "WaitForWALToBecomeAvailable").
     """
     connection.execute(
         "SELECT pg_reload_conf() FROM pg_stat_get_activity(NULL) WHERE wait_event = 'RecoveryRetrieveRetryInterval'"

@@ -63,13 +63,13 @@ def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]
     found = connection.execute(
         "SELECT rolname, coalesce(rolpassword, '') FROM pg_authid WHERE rolname = ANY(%s)", [list(passwords)]
     ).fetchall()
-    changed = tuple(name for name, kept in found if not _is_current(kept, name, passwords[name]))
+    changed = tuple(name for name, stored in found if not _is_current(stored, name, passwords[name]))
     _disable_logging(connection)
     for name in changed:
         # Do not wait for a synchronous standby: it may need this password to connect.
         connection.execute("SET synchronous_commit = local")
-        kept = sql.Literal(verifier(passwords[name]))
-        connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), kept))
+        stored = sql.Literal(verifier(passwords[name]))
+        connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), stored))
     return changed
 
 
@@ -85,8 +85,8 @@ def _disable_logging(connection: BoundedConnection) -> None:
         connection.execute(f"SET {setting}")
 
 
-def _is_current(kept: str, name: str, password: str) -> bool:
-    return is_verifier(kept) and matches(kept, name, password)
+def _is_current(stored: str, name: str, password: str) -> bool:
+    return is_verifier(stored) and matches(stored, name, password)
 
 
 def ensure_database(connection: BoundedConnection, name: str, owner: str, monitor: str) -> str | None:
@@ -133,8 +133,8 @@ def is_read_only(endpoint: Endpoint, application: Login) -> bool:
     Raises:
         Unanswered: the application cannot connect.
     """
-    with connected(endpoint, application) as link:
-        row = link.execute("SHOW transaction_read_only").fetchone()
+    with connected(endpoint, application) as connection:
+        row = connection.execute("SHOW transaction_read_only").fetchone()
         return row is not None and row[0] == "on"
 
 
@@ -159,26 +159,26 @@ def verifier(password: str) -> str:
     return _verifier(password, os.urandom(16), _ITERATIONS)
 
 
-def matches(kept: str, user: str, password: str) -> bool:
+def matches(stored: str, user: str, password: str) -> bool:
     """Whether a password matches the stored SCRAM verifier or MD5 hash.
 
     >>> matches(verifier("secret"), "shop", "secret"), matches("md5" + "0" * 32, "shop", "secret")
     (True, False)
     """
-    if kept.startswith("md5"):
+    if stored.startswith("md5"):
         digest = hashlib.md5((password + user).encode(), usedforsecurity=False)
-        return hmac.compare_digest(kept, f"md5{digest.hexdigest()}")
-    if not (found := _SHAPE.fullmatch(kept)):
+        return hmac.compare_digest(stored, f"md5{digest.hexdigest()}")
+    if not (found := _SHAPE.fullmatch(stored)):
         return False
-    return hmac.compare_digest(kept, _verifier(password, b64decode(found[2]), int(found[1])))
+    return hmac.compare_digest(stored, _verifier(password, b64decode(found[2]), int(found[1])))
 
 
-def is_verifier(kept: str) -> bool:
+def is_verifier(stored: str) -> bool:
     """Whether a stored password is a SCRAM verifier, so that its role can log in with scram-sha-256."""
-    return bool(_SHAPE.fullmatch(kept))
+    return bool(_SHAPE.fullmatch(stored))
 
 
-def _prepared(password: str) -> str:
+def _saslprep(password: str) -> str:
     """The password after SASLprep (RFC 4013); unchanged if SASLprep forbids it, as in PostgreSQL (saslprep.c)."""
     if password.isascii():
         return password
@@ -191,7 +191,7 @@ def _prepared(password: str) -> str:
 
 
 def _verifier(password: str, salt: bytes, iterations: int) -> str:
-    salted = hashlib.pbkdf2_hmac("sha256", _prepared(password).encode(), salt, iterations)
-    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
-    keys = f"{b64encode(stored).decode()}:{b64encode(hmac.digest(salted, b'Server Key', 'sha256')).decode()}"
+    salted = hashlib.pbkdf2_hmac("sha256", _saslprep(password).encode(), salt, iterations)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    keys = f"{b64encode(stored_key).decode()}:{b64encode(hmac.digest(salted, b'Server Key', 'sha256')).decode()}"
     return f"SCRAM-SHA-256${iterations}:{b64encode(salt).decode()}${keys}"

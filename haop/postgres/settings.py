@@ -96,8 +96,8 @@ def followed_by(conninfo: str, user: str) -> str | None:
     'user=follower host=a'
     >>> followed_by("host=a user=replicator", "replicator")
     """
-    kept = conninfo_to_dict(conninfo)
-    return None if kept.get("user", user) == user else make_conninfo("", **{**kept, "user": user})
+    parameters = conninfo_to_dict(conninfo)
+    return None if parameters.get("user", user) == user else make_conninfo("", **{**parameters, "user": user})
 
 
 def pointed_at(conninfo: str, place: Endpoint) -> str:
@@ -106,8 +106,8 @@ def pointed_at(conninfo: str, place: Endpoint) -> str:
     >>> pointed_at("host=a port=1 user=replicator", Endpoint("b", 2))
     'host=b port=2 user=replicator'
     """
-    kept = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"host", "port"}}
-    return make_conninfo("", host=place.host, port=place.port, **kept)
+    parameters = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"host", "port"}}
+    return make_conninfo("", host=place.host, port=place.port, **parameters)
 
 
 def place(conninfo: str) -> Endpoint | None:

@@ -27,14 +27,14 @@ _PAGE = struct.Struct("<HHIQI4x")  # magic, flags, timeline, address, remaining 
 _LONG = struct.Struct("<QII")  # system identifier, segment size, page size; only on a segment's first page
 _RECORD = struct.Struct("<I4xQBB2xI")  # length, position of the previous record, flags, resource manager, checksum
 _CONTINUES, _IS_LONG, _OVERWRITES, _FLAGS = 1, 2, 8, 15
-_CHECKED = 20  # header bytes that the checksum covers; the checksum follows
+_CHECKSUMMED_BYTES = 20  # header bytes that the checksum covers; the checksum follows
 _SWITCH = (0, 0x40)  # resource manager and flags of a record after which the rest of the segment is empty
-_LONGEST = 1 << 30
+_MAX_RECORD_BYTES = 1 << 30
 # The search starts this many pages before the given position, where its record may begin; the first is usually enough.
-_BACK, _FAR_BACK = 16, 4096
-# After damage, the search covers the rest of the segment and the first _AHEAD pages of the next _SEGMENTS_AHEAD.
+_LOOKBACK_PAGES, _MAX_LOOKBACK_PAGES = 16, 4096
+# After damage, the search covers the rest of the segment and this many pages of this many further segments.
 # Pages in the middle of a long record do not count.
-_AHEAD, _SEGMENTS_AHEAD = 16, 3
+_LOOKAHEAD_PAGES, _LOOKAHEAD_SEGMENTS = 16, 3
 
 
 class UnreadableWalError(HaopError):
@@ -77,7 +77,7 @@ class _Page:
     flags: int
     timeline: int
     magic: int
-    begun_before: int  # remaining bytes of a record from an earlier page
+    remaining_length: int  # remaining bytes of a record from an earlier page
 
     @property
     def head(self) -> int:
@@ -86,7 +86,7 @@ class _Page:
     @property
     def first(self) -> int:
         """The position of the first record; after the page if no record begins on it."""
-        return self.at + self.head + _aligned(self.begun_before) if self.flags & _CONTINUES else self.at
+        return self.at + self.head + _aligned(self.remaining_length) if self.flags & _CONTINUES else self.at
 
     @property
     def begins_record(self) -> bool:
@@ -112,36 +112,36 @@ class Wal:
         Raises:
             UnreadableWalError: there is no readable WAL before or after that position.
         """
-        end = self._reached(received.position)
+        end = self._end_reaching(received.position)
         seen = received.position if end is None else end
-        while (beyond := self._beyond(seen, end or 0)) is not None:
-            pages = self._last(beyond)
+        while (beyond := self._next_valid_page(seen, end or 0)) is not None:
+            pages = self._last_pages(beyond)
             end = self._walk(pages, 0, end or 0)
             seen = max(end, pages[-1].at + 1)
         if end is None:
             raise UnreadableWalError(f"the WAL up to {received} is missing or damaged")
         return Lsn(end)
 
-    def _reached(self, at: int) -> int | None:
+    def _end_reaching(self, at: int) -> int | None:
         """The end of the WAL that reaches a position; None if no WAL reaches it."""
         size = self._layout.page
-        if at % self._layout.segment == 0 and (pages := self._last(at)) and pages[0].at == at:
+        if at % self._layout.segment == 0 and (pages := self._last_pages(at)) and pages[0].at == at:
             return self._walk(pages, at)  # the previous segment may be removed
         start = max(at - 1, 0) // size * size
         segment = start - start % self._layout.segment
-        earlier = range(segment, max(segment - _FAR_BACK * size, 0) - 1, -self._layout.segment)
-        for begin in (max(start - _BACK * size, segment), *earlier):
-            if pages := self._last(begin):
+        earlier = range(segment, max(segment - _MAX_LOOKBACK_PAGES * size, 0) - 1, -self._layout.segment)
+        for begin in (max(start - _LOOKBACK_PAGES * size, segment), *earlier):
+            if pages := self._last_pages(begin):
                 end = self._walk(pages, at)
                 if pages[-1].at >= start or end >= at:
                     return end
                 break
         # The empty rest of a switched segment may have torn pages; only its records show that the WAL continues.
-        wholes = (list(self._from_record(begin)) for begin in earlier)
-        end = next((self._walk(whole, at) for whole in wholes if whole), 0)
+        page_runs = (list(self._from_record(begin)) for begin in earlier)
+        end = next((self._walk(run, at) for run in page_runs if run), 0)
         return end if end >= at else None
 
-    def _beyond(self, end: int, since: int) -> int | None:
+    def _next_valid_page(self, end: int, since: int) -> int | None:
         """The first page after the end of the WAL on which a complete record begins; None if there is none.
 
         The record before it began at `since` or later. Valid pages without a complete record may belong to a long
@@ -149,26 +149,26 @@ class Wal:
         """
         size, segment = self._layout.page, self._layout.segment
         address = -(-end // size) * size
-        for number in range(address // segment, address // segment + 1 + _SEGMENTS_AHEAD):
+        for number in range(address // segment, address // segment + 1 + _LOOKAHEAD_SEGMENTS):
             rest = address // segment == number
             with closing(self._pages(self._layout.name(number), address % segment if rest else 0)) as contents:
-                at, looked = address if rest else number * segment, 0
+                at, scanned = address if rest else number * segment, 0
                 for content in contents:
                     page = self._valid_page(content, at, None)
-                    if page and page.begins_record and self._begins(page.first, since):
+                    if page and page.begins_record and self._record_begins(page.first, since):
                         return at
                     at += size
-                    looked += page is None or page.begins_record  # a long record may fill the first pages of a segment
-                    if not rest and looked == _AHEAD:
+                    scanned += page is None or page.begins_record  # a long record may fill the first pages of a segment
+                    if not rest and scanned == _LOOKAHEAD_PAGES:
                         break
         return None
 
     def goes_on(self, at: Lsn) -> bool:
         """Whether a complete record begins at a position where another one has ended."""
-        return self._begins(at.position, 0)
+        return self._record_begins(at.position, 0)
 
-    def _begins(self, at: int, since: int) -> bool:
-        with closing(self._follow(at // self._layout.page * self._layout.page)) as pages:
+    def _record_begins(self, at: int, since: int) -> bool:
+        with closing(self._valid_pages(at // self._layout.page * self._layout.page)) as pages:
             return _Records(pages, at, 0, since).next() is not None
 
     def _walk(self, pages: list[_Page], known: int, since: int = 0) -> int:
@@ -185,10 +185,10 @@ class Wal:
                 return records.at
             since = records.began
             following = -(-records.at // self._layout.segment) * self._layout.segment
-            if not (pages := self._last(following)):
+            if not (pages := self._last_pages(following)):
                 return following
 
-    def _last(self, address: int) -> list[_Page]:
+    def _last_pages(self, address: int) -> list[_Page]:
         """The last valid page, and the pages before it back to the start of a record that may reach it."""
         kept: list[_Page] = []
         for page in self._from_record(address):
@@ -199,9 +199,9 @@ class Wal:
 
     def _from_record(self, address: int) -> Iterator[_Page]:
         """The pages from an address on, starting with the first on which a record begins."""
-        return dropwhile(lambda page: not page.begins_record, self._follow(address))
+        return dropwhile(lambda page: not page.begins_record, self._valid_pages(address))
 
-    def _follow(self, address: int) -> Generator[_Page, None, None]:
+    def _valid_pages(self, address: int) -> Generator[_Page, None, None]:
         """The pages from an address on, as long as their headers are valid."""
         before: _Page | None = None
         while True:
@@ -228,15 +228,15 @@ class Wal:
 
     def _valid_page(self, content: bytes, address: int, before: _Page | None) -> _Page | None:
         """The page if its header is valid for this address (XLogReaderValidatePageHeader); else None."""
-        magic, flags, timeline, at, begun_before = _PAGE.unpack_from(content)
+        magic, flags, timeline, at, remaining_length = _PAGE.unpack_from(content)
         is_first = address % self._layout.segment == 0
         if at != address or flags & ~_FLAGS or bool(flags & _IS_LONG) != is_first or magic >> 8 != 0xD1:
             return None
         if timeline > self._layout.timeline or (before and (timeline < before.timeline or magic != before.magic)):
             return None
-        cut = (self._layout.system, self._layout.segment, self._layout.page)
-        page = _Page(at, content, flags, timeline, magic, begun_before)
-        return None if is_first and _LONG.unpack_from(content, _PAGE.size) != cut else page
+        expected = (self._layout.system, self._layout.segment, self._layout.page)
+        page = _Page(at, content, flags, timeline, magic, remaining_length)
+        return None if is_first and _LONG.unpack_from(content, _PAGE.size) != expected else page
 
 
 class _Records:
@@ -256,7 +256,7 @@ class _Records:
             begin = max(self.at, page.at + page.head)
             offset = begin - page.at
             length = int.from_bytes(page.content[offset : offset + 4], "little")
-            if not _RECORD.size <= length <= _LONGEST:
+            if not _RECORD.size <= length <= _MAX_RECORD_BYTES:
                 return None
             body = page.content[offset : offset + length]
             end = begin + _aligned(length)
@@ -265,10 +265,10 @@ class _Records:
                     return None
                 if page.flags & _OVERWRITES:  # the server crashed within this record and continued here with a new one
                     break
-                if not page.flags & _CONTINUES or page.begun_before != length - len(body):
+                if not page.flags & _CONTINUES or page.remaining_length != length - len(body):
                     return None
-                body += page.content[page.head : page.head + page.begun_before]
-                end = page.at + page.head + _aligned(min(page.begun_before, len(page.content)))
+                body += page.content[page.head : page.head + page.remaining_length]
+                end = page.at + page.head + _aligned(min(page.remaining_length, len(page.content)))
             else:
                 return self._take(begin, end, body)
             self.at = page.at
@@ -277,7 +277,7 @@ class _Records:
     def _take(self, begin: int, end: int, body: bytes) -> tuple[int, int] | None:
         _, before, flags, manager, checksum = _RECORD.unpack_from(body)
         chained = before == self.began if self._chained else self.began <= before < begin
-        if not chained or (end > self._known and crc32c(body[_RECORD.size :], body[:_CHECKED]) != checksum):
+        if not chained or (end > self._known and crc32c(body[_RECORD.size :], body[:_CHECKSUMMED_BYTES]) != checksum):
             return None
         self.began, self.at, self._chained = begin, end, True
         return manager, flags & 0xF0
@@ -293,7 +293,7 @@ def _aligned(length: int) -> int:
 
 
 def crc32c(*parts: bytes) -> int:
-    """The checksum of some bytes, Castagnoli's.
+    """The CRC-32C (Castagnoli) of the concatenated parts.
 
     >>> f"{crc32c(b'1234', b'56789'):08x}"
     'e3069283'
@@ -301,14 +301,14 @@ def crc32c(*parts: bytes) -> int:
     value = 0xFFFFFFFF
     for part in parts:
         for byte in part:
-            value = _TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
+            value = _CRC_TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
     return value ^ 0xFFFFFFFF
 
 
-def _entry(value: int) -> int:
+def _crc_table_entry(value: int) -> int:
     for _ in range(8):
         value = (value >> 1) ^ (0x82F63B78 if value & 1 else 0)
     return value
 
 
-_TABLE = tuple(map(_entry, range(256)))
+_CRC_TABLE = tuple(map(_crc_table_entry, range(256)))

@@ -1,4 +1,7 @@
-"""The project folder: finds it, reads `haop.toml` and `.env`, writes the audit trail. Writes only below `.haop/`."""
+"""The project folder: finds it, reads `haop.toml` and `.env`, writes the audit trail. Writes only below `.haop/`.
+
+Begin here, with `load` and `Project`. The other modules manage the files in `.haop/`, and render those of `stack/`.
+"""
 
 import getpass
 import os
@@ -23,7 +26,7 @@ from haop.system import privileges
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
 SALVAGE = "salvage"  # in STATE: WAL that a rewind or a rebuild discarded
-_GUEST = "endpoint/service.yaml"  # in STACK
+_GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
 
@@ -117,7 +120,7 @@ class Project:
         return next((folder for folder in (self.root, *self.root.parents) if (folder / ".git").exists()), None)
 
     def last_drill_report(self) -> Path | None:
-        """The report of the newest drill that broke something; None if there was none."""
+        """The report of the newest drill that injected a fault; None if there was none."""
         return max(filter(_drill_time, (self.state / "drills").glob("*.json")), default=None)
 
     def last_drill_at(self) -> datetime | None:
@@ -189,7 +192,7 @@ class Project:
 
 
 def _drill_time(report: Path) -> datetime | None:
-    """When a drill was run, by its id; None if it broke nothing, or if that is no report."""
+    """The time of a drill, from its id; None for the null drill, or if the file is not a report."""
     stamp, _, name = report.stem.partition("-")
     try:
         return datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC) if name != "null" else None
@@ -214,7 +217,7 @@ def actor() -> str:
 def find(start: Path) -> Path:
     """The project folder of `start`: the nearest folder, from there upwards, that has a `haop.toml`.
 
-    In the folder of an application whose database was adopted in place, it is the sub-folder that this has made.
+    In the folder of an application whose database was adopted in place, it is the subfolder that the adoption created.
 
     Raises:
         Refused: there is none.
@@ -223,7 +226,9 @@ def find(start: Path) -> Path:
     for folder in (start, *start.parents):
         if (folder / CONFIG).is_file():
             return folder
-    adopted = [file.parent for file in start.glob(f"*/{CONFIG}") if (file.parent / STACK / _GUEST).is_file()]
+    adopted = [
+        file.parent for file in start.glob(f"*/{CONFIG}") if (file.parent / STACK / _GUEST_SERVICE_FILE).is_file()
+    ]
     if len(adopted) == 1:
         return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop"
@@ -239,7 +244,7 @@ def require_own_files(root: Path) -> None:
     Raises:
         Refused: names the first such path.
     """
-    for path in _written(root):
+    for path in _written_paths(root):
         with suppress(FileNotFoundError, PermissionError):
             mode = path.lstat().st_mode
             if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
@@ -249,7 +254,7 @@ def require_own_files(root: Path) -> None:
                 )
 
 
-def _written(root: Path) -> Iterator[Path]:
+def _written_paths(root: Path) -> Iterator[Path]:
     """The existing files and folders that haop itself writes."""
     yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, STATE))
     for top, folders, files in chain(os.walk(root / STACK), os.walk(root / STATE)):

@@ -13,14 +13,14 @@ from haop.model.lsn import Lsn
 from haop.project import Event, Project
 from haop.system.clock import SYSTEM_CLOCK, Clock
 
-_KEPT = timedelta(days=90)
-_REPEATED = 20  # of the newest events: etcd may have been away when they happened
-_PROMOTING = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
-_SHARED = ("action", "outcome", "node", "duration_seconds", "detail")
+_RETENTION = timedelta(days=90)
+_SHARED_EVENTS = 20  # the number of newest events to copy: etcd may have been down when they happened
+_PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
+_SHARED_FIELDS = ("action", "outcome", "node", "duration_seconds", "detail")
 
 
 class Outcome:
-    """What an operation adds to its audit line."""
+    """The outcome and detail that an operation sets for its audit line."""
 
     word = "done"
     detail: str | None = None
@@ -46,7 +46,7 @@ def audited(
 ) -> Iterator[Outcome]:
     """Record the action with its outcome and duration. A refused action changed nothing and is not recorded."""
     begun, outcome = clock.monotonic(), Outcome()
-    if action == "down" and project.spec.hosts:  # at its end there is no etcd to tell the other operators
+    if action == "down" and project.spec.hosts:  # afterwards etcd is stopped and cannot store the event
         record(project, action, "etcd stops, too", outcome="begun", clock=clock)
     try:
         yield outcome
@@ -90,13 +90,13 @@ def share(project: Project) -> None:
         f"{_stamp(event.at)} {event.action} {event.outcome}": {
             "at": _stamp(event.at),
             "actor": f"{event.actor}@{platform.node()}",
-            **{name: getattr(event, name) for name in _SHARED},
+            **{name: getattr(event, name) for name in _SHARED_FIELDS},
         }
-        for event in islice(project.newest_events(), _REPEATED)
+        for event in islice(project.newest_events(), _SHARED_EVENTS)
     }
-    oldest = _stamp(SYSTEM_CLOCK.now() - _KEPT)
+    oldest = _stamp(SYSTEM_CLOCK.now() - _RETENTION)
     with suppress(ConnectionFailed):
-        client.add(client.members(project.spec), project.tls, _folder(project), documents, oldest)
+        client.add(client.members(project.spec), project.tls, _etcd_prefix(project), documents, oldest)
 
 
 def of_others(project: Project) -> list[Event]:
@@ -109,7 +109,7 @@ def of_others(project: Project) -> list[Event]:
         return []
     from haop.etcd import client  # noqa: PLC0415 - see above
 
-    keys = _folder(project), f"/haop/{project.spec.name}/history"
+    keys = _etcd_prefix(project), f"/haop/{project.spec.name}/history"
     documents, histories = client.read_journal(client.members(project.spec), project.tls, *keys)
     own = [*project.events()]
     known = {(event.at, event.action, event.outcome) for event in own}
@@ -121,18 +121,18 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> I
     """Patroni's history as events: a failover, unless a command asked for it or the primary stayed the same.
 
     Args:
-        history: for each timeline that has ended its number, its end and a reason; if Patroni has seen that, also the
+        history: for each finished timeline its number, switchpoint and reason; if Patroni saw the switch, also the
             time and the new primary (its documentation, "Cluster status endpoints").
-        commands: what operators have done.
+        commands: the events of the operators' commands.
     """
     spans = [
         (event.at - timedelta(seconds=event.duration_seconds or 0), event.at)
         for event in commands
-        if event.action.partition(" ")[0] in _PROMOTING
+        if event.action.partition(" ")[0] in _PROMOTING_COMMANDS
     ]
     former = None
-    for timeline, position, _, *seen in history:
-        when, node = (*seen, None, None)[:2]
+    for timeline, position, _, *promotion in history:
+        when, node = (*promotion, None, None)[:2]
         if when:
             at = datetime.fromisoformat(when).astimezone(UTC)
             is_failover = node != former and not any(begin <= at <= end for begin, end in spans)
@@ -152,10 +152,10 @@ def _parsed(documents: Iterable[bytes]) -> Iterator[Event]:
         with suppress(ValueError, TypeError, KeyError):  # not an event of haop
             values = json.loads(document)
             at = datetime.fromisoformat(values["at"]).astimezone(UTC)
-            yield Event(at=at, actor=values["actor"], **{name: values[name] for name in _SHARED})
+            yield Event(at=at, actor=values["actor"], **{name: values[name] for name in _SHARED_FIELDS})
 
 
-def _folder(project: Project) -> str:
+def _etcd_prefix(project: Project) -> str:
     """Not below Patroni's prefix: every Patroni holds those keys in memory."""
     return f"/haop-events/{project.spec.name}/"
 

@@ -18,7 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from haop.errors import HaopError
 from haop.system import state_file
 
-# Long: an expired authority must not stop a cluster at night. It signs only the nodes of this cluster.
+# A long validity: an expired CA must not stop a cluster. It signs only the nodes of this cluster.
 _VALID = timedelta(days=3650)
 _RENEW_BEFORE = timedelta(days=365)  # before they expire
 
@@ -31,7 +31,7 @@ def authority(folder: Path, cluster: str) -> Path:
     path, key_path = folder / "ca.crt", folder / "ca.key"
     if path.exists():
         old = _read(path)
-        if not _current(old) and key_path.exists():
+        if not _is_current(old) and key_path.exists():
             _write(path, _signed_authority(old.subject, _read_key(key_path)))
         return path
     folder.mkdir(parents=True, exist_ok=True)
@@ -44,14 +44,14 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
     """The certificate and key of a node as PEM texts; created if they are missing.
 
     They are valid for the node's name, its name on the replication network of a Compose stack, localhost and 127.0.0.1.
-    With an address, also for that, and to prove the node to other servers. `names` are those of the endpoint.
+    With an address, they are also valid for it, and for client authentication. `names` are the endpoint's host names.
 
     Raises:
         HaopError: the node has no certificate, and the authority's key is missing.
     """
     path, key_path = folder / f"{node}.crt", folder / f"{node}.key"
     issuer, exists = _read(folder / "ca.crt"), path.exists() and key_path.exists()
-    if not (exists and _current(_read(path), issuer) and _is_for(_read(path), [*filter(None, [address]), *names])):
+    if not (exists and _is_current(_read(path), issuer) and _covers(_read(path), [*filter(None, [address]), *names])):
         if (folder / "ca.key").exists():
             key = _read_key(key_path) if exists else _new_key(key_path)
             _write(path, _signed(node, key, issuer, _read_key(folder / "ca.key"), address=address, names=names))
@@ -64,7 +64,7 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
 def issue_nameless(folder: Path, client: str) -> None:
     """Write the certificate and key of a client, if they are missing. It names no address, so it is valid from any."""
     path, key_path, issuer = folder / f"{client}.crt", folder / f"{client}.key", _read(folder / "ca.crt")
-    if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _current(_read(path), issuer)):
+    if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _is_current(_read(path), issuer)):
         issuer_key = _read_key(folder / "ca.key")
         builder = (
             _builder(_name(client), issuer.subject, _new_key(key_path), issuer_key)
@@ -75,10 +75,10 @@ def issue_nameless(folder: Path, client: str) -> None:
 
 
 def end(content: bytes) -> datetime:
-    """When a certificate (DER) ends.
+    """The expiry time of a DER certificate.
 
     Raises:
-        HaopError: it is none.
+        HaopError: the content is not a certificate.
     """
     try:
         return x509.load_der_x509_certificate(content).not_valid_after_utc
@@ -86,7 +86,7 @@ def end(content: bytes) -> datetime:
         raise HaopError(f"an unusable certificate: {error}") from error
 
 
-def _current(certificate: x509.Certificate, issuer: x509.Certificate | None = None) -> bool:
+def _is_current(certificate: x509.Certificate, issuer: x509.Certificate | None = None) -> bool:
     """Whether it has the extensions that this module writes, is signed by the issuer, and does not expire soon."""
     key_identifier = x509.AuthorityKeyIdentifier if issuer else x509.SubjectKeyIdentifier
     try:
@@ -98,13 +98,13 @@ def _current(certificate: x509.Certificate, issuer: x509.Certificate | None = No
     return certificate.not_valid_after_utc > datetime.now(UTC) + _RENEW_BEFORE
 
 
-def _is_for(certificate: x509.Certificate, addresses: Sequence[str]) -> bool:
+def _covers(certificate: x509.Certificate, addresses: Sequence[str]) -> bool:
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    return all(_alternative(address) in names for address in addresses)
+    return all(_alt_name(address) in names for address in addresses)
 
 
-def _alternative(address: str) -> x509.GeneralName:
-    """An IP address or a host name, as a certificate has it."""
+def _alt_name(address: str) -> x509.GeneralName:
+    """An IP address or a host name, as a subject alternative name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(address))
     except ValueError:
@@ -129,14 +129,14 @@ def _signed(
     address: str | None,
     names: Sequence[str],
 ) -> x509.Certificate:
-    places = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *filter(None, [address]), *names])
+    alt_names = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *filter(None, [address]), *names])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if address else [])]
     builder = (
         _builder(_name(node), issuer.subject, key, issuer_key)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(of_authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-        .add_extension(x509.SubjectAlternativeName(map(_alternative, places)), critical=False)
+        .add_extension(x509.SubjectAlternativeName(map(_alt_name, alt_names)), critical=False)
     )
     return builder.sign(issuer_key, hashes.SHA256())
 

@@ -31,11 +31,11 @@ def append(state: Path, values: Values) -> None:
     """Append an event; rotates the file if it exceeds its limit."""
     line = (json.dumps(values) + "\n").encode()
     state.mkdir(mode=0o755, exist_ok=True)
-    while not _appended(state, line):
+    while not _try_append(state, line):
         pass
 
 
-def _appended(state: Path, line: bytes) -> bool:
+def _try_append(state: Path, line: bytes) -> bool:
     """Whether the line is stored; False if two rotations have removed the file since it was opened."""
     with (state / NAME).open("ab") as trail:
         trail.write(line)
@@ -98,16 +98,16 @@ def _rotate(state: Path, descriptor: int) -> None:
             temporary = kept.with_name(f"{kept.name}.new")
             with temporary.open("wb") as file:
                 file.writelines(known)
-                file.writelines(line for line in source if line not in old and _matters(line))
+                file.writelines(line for line in source if line not in old and _is_permanent(line))
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(kept)
         current.replace(last)
         if source:
             with kept.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
-                file.writelines(line for line in source if _matters(line))
+                file.writelines(line for line in source if _is_permanent(line))
 
 
-def _matters(line: bytes) -> bool:
+def _is_permanent(line: bytes) -> bool:
     values = _parsed(line)
     return values is not None and str(values.get("action", "")).removeprefix("guard ").partition(" ")[0] in KEPT

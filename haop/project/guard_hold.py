@@ -1,7 +1,7 @@
-"""Who may move the primary now, commands or the guard; and pauses of the guard.
+"""Mutual exclusion between commands and the guard, and pauses of the guard.
 
 The right to move the primary is a kernel lock (`.haop/guard/acting`). A command that may stop a primary on purpose
-holds it while it runs; the guard takes it for each of its acts. It ends with its holder.
+holds it while it runs; the guard takes it for each action. It is released when its holder exits.
 """
 
 import json
@@ -27,7 +27,7 @@ _held: dict[Path, ExitStack] = {}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
-    """A pause of the guard. Its end is kept by two clocks: the wall clock may be set, the other restarts at boot."""
+    """A pause of the guard. Its end is stored for two clocks: the wall clock may be set, the other resets at boot."""
 
     why: str
     actor: str
@@ -67,12 +67,12 @@ def guard_may_act(project: Project) -> Iterator[bool]:
 
 @contextmanager
 def hold(project: Project, command: str) -> Iterator[None]:
-    """For a command: the guard does not act while the context is open. Waits until its current act has ended.
+    """For a command: the guard does not act while the context is open. Waits until its current action has ended.
 
     The same process may open it again.
 
     Raises:
-        DeadlineExceeded: the current act did not end.
+        DeadlineExceeded: the guard's action did not end.
     """
     path = _acting_file(project)
     if path in _held:
@@ -146,7 +146,7 @@ def reason(project: Project) -> str | None:
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
     """Pause the guard for so many seconds; None: indefinitely."""
     now = moment()
-    made = Pause(
+    new_pause = Pause(
         why=why,
         actor=actor(),
         at=now.wall.isoformat(timespec="seconds"),
@@ -154,8 +154,8 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
         until=None if seconds is None else (now.wall + timedelta(seconds=seconds)).isoformat(timespec="seconds"),
         seconds=now.seconds + (seconds or 0.0),
     )
-    state_file.replace(_pause_file(project), json.dumps(asdict(made)))
-    return made
+    state_file.replace(_pause_file(project), json.dumps(asdict(new_pause)))
+    return new_pause
 
 
 def resume(project: Project) -> Pause | None:
@@ -182,7 +182,7 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
 
 
 def down_since(project: Project) -> datetime | None:
-    """When all nodes were to be stopped, if no `haop up` in this folder has succeeded since."""
+    """The time of the last `haop down`, if no `haop up` in this folder has succeeded since."""
     pause = paused(project)
     return datetime.fromisoformat(pause.at) if pause and pause.why == DOWN else None
 
@@ -199,6 +199,6 @@ def _pause_file(project: Project) -> Path:
     return _file(project.root, "pause.json")
 
 
-@cache  # a guard looks at both twice a second
+@cache  # the guard reads the lock and the pause file twice a second
 def _file(root: Path, name: str) -> Path:
     return root / STATE / "guard" / name

@@ -1,6 +1,6 @@
-"""The record of what haop is about to do to a primary: written before it is done, removed once redundancy is back.
+"""The intent record: written before an operation on a primary, and removed once redundancy is restored.
 
-One that is still there belongs to a haop that was killed: `haop up` and `haop drill heal` complete or undo it.
+A leftover record belongs to a haop that was killed: `haop up` and `haop drill heal` complete or undo the operation.
 """
 
 import json
@@ -12,61 +12,60 @@ from haop.system.clock import SYSTEM_CLOCK
 
 _RECORD = "open.json"
 _UNKNOWN = "unknown"
-ALERT = "drill alert"  # how the action of such a drill begins
+ALERT = "drill alert"  # the prefix of an alert drill's action
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Intent:
-    """What was begun."""
+    """An operation in progress."""
 
     action: str  # "drill failover kill", "switchover"
-    node: str  # the primary that it is done to
+    node: str  # the affected primary
     at: str  # ISO 8601, UTC
-    fault: str | None = None  # what a drill breaks it with; None while nothing is broken
+    fault: str | None = None  # the fault that a drill injects; None before the injection
 
     @property
     def summary(self) -> str:
-        """What was begun, in a phrase."""
+        """The operation, its node and its start time, for a message."""
         if self.node == _UNKNOWN:
             return self.action
-        done_to = "" if self.action.startswith(ALERT) else f" of {self.node}"  # that drill may break another one
+        target = "" if self.action.startswith(ALERT) else f" of {self.node}"  # an alert drill may affect another node
         when = self.at.replace("T", " ").partition(".")[0]
-        return f"{self.action}{done_to}, started at {when}" + (" UTC" if when != self.at else "")
+        return f"{self.action}{target}, started at {when}" + (" UTC" if when != self.at else "")
 
     @property
     def remedy(self) -> str:
-        """The command that completes or undoes it."""
+        """The command that completes or undoes the operation."""
         return "haop drill heal" if self.is_drill else "haop up"
 
     @property
     def is_drill(self) -> bool:
-        """Whether haop itself breaks something, to see what happens."""
         return self.action.startswith("drill")
 
 
 def begin(project: Project, action: str, node: str) -> Intent:
-    """Write down, before anything is changed, what is going to be done to which primary."""
+    """Record the operation and its primary, before anything is changed."""
     intent = Intent(action=action, node=node, at=SYSTEM_CLOCK.now().isoformat(timespec="milliseconds"))
     write(project, intent)
     return intent
 
 
 def write(project: Project, intent: Intent) -> None:
-    """Write the record, whole or not at all."""
+    """Write the record atomically."""
     state_file.write(project.state / _RECORD, json.dumps(asdict(intent)))
 
 
 def reserve(project: Project) -> None:
-    """Keep room for a record, for a day on which the disk is full.
+    """Reserve disk space for a record, in case the disk fills up.
 
     Raises:
-        OSError: there is none.
+        OSError: the disk is already full.
     """
     state_file.reserve(project.state / _RECORD)
 
 
 def read(project: Project) -> Intent | None:
-    """What was begun and is neither complete nor undone, if anything."""
+    """The operation that is neither complete nor undone; None if there is none."""
     try:
         document = json.loads((project.state / _RECORD).read_text(encoding="utf-8"))
         intent = Intent(**{each.name: document[each.name] for each in fields(Intent) if each.name in document})
@@ -80,11 +79,11 @@ def read(project: Project) -> Intent | None:
 
 
 def drill(project: Project) -> str | None:
-    """The drill in progress, if any: when it began."""
+    """The start time of the drill in progress; None if there is none."""
     begun = read(project)
     return begun.at if begun and begun.is_drill else None
 
 
 def clear(project: Project) -> None:
-    """It is complete, or undone."""
+    """Remove the record: the operation is complete or undone."""
     (project.state / _RECORD).unlink(missing_ok=True)

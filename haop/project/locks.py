@@ -1,4 +1,8 @@
-"""File locks that are released when their process exits, and the project's lock: one command at a time."""
+"""File locks that are released when their process exits, and the project's lock: one command at a time.
+
+The locks are the kernel's (`flock`), so the file of a killed process locks nothing. The file has a record of its
+holder. `holder` reads that record and checks that the process is alive, without touching the lock.
+"""
 
 import errno
 import fcntl
@@ -48,51 +52,12 @@ def held(project: Project, command: str, *, clock: Clock = SYSTEM_CLOCK) -> Iter
     record = {"command": command, "actor": actor(), "since": clock.now().isoformat()}
     with locked(project.root, path, record) as acquired:
         if not acquired:
-            raise _refusal(_read(path), clock.now())
+            raise _refusal(_read_holder(path), clock.now())
         _held.add(path)
         try:
             yield
         finally:
             _held.discard(path)
-
-
-def _read(path: Path) -> Holder | None:
-    record = read(path)
-    try:
-        return Holder(**{field.name: record[field.name] for field in fields(Holder)}) if record else None
-    except KeyError:
-        return None
-
-
-def _refusal(holder: Holder | None, now: datetime) -> Refused:
-    if holder is None:
-        return Refused(
-            "another command is already running on this cluster", hint="wait until it ends; haop status works meanwhile"
-        )
-    since = datetime.fromisoformat(holder.since)
-    return Refused(
-        f"`haop {holder.command}` (process {holder.pid}, started by {holder.actor}) has been running on this cluster "
-        f"since {since.astimezone():%H:%M:%S} ({_duration((now - since).total_seconds())})",
-        hint=f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile",
-    )
-
-
-def _duration(seconds: float) -> str:
-    """The duration in its largest unit.
-
-    >>> _duration(7.3), _duration(130), _duration(7200)
-    ('7 s', '2 min', '2 h')
-    """
-    for length, unit in ((3600, "h"), (60, "min")):
-        if seconds >= length:
-            return f"{seconds // length:.0f} {unit}"
-    return f"{max(seconds, 0):.0f} s"
-
-
-# Locks that end with their process, however it ends, and records of their holders.
-#
-# The lock is the kernel's (`flock`), so the file of a killed process locks nothing. To learn who holds a lock, read its
-# record and check that this process is alive: that never touches the lock.
 
 
 class Held:
@@ -146,9 +111,9 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
 
 
 def read(path: Path) -> Mapping[str, Any] | None:
-    """The record in the file, even if its process has ended."""
+    """The record in the file, even if its process has exited."""
     try:
-        if not path.stat().st_size:  # no holder; a guard asks twice a second, and this is quicker
+        if not path.stat().st_size:  # no holder; the guard polls twice a second, and stat is faster
             return None
         record = json.loads(path.read_text(encoding="utf-8"))
     except (OSError, ValueError):
@@ -161,6 +126,39 @@ def holder(path: Path) -> Mapping[str, Any] | None:
     record = read(path)
     lives = record and isinstance(record.get("pid"), int) and pids.lives(record["pid"], record.get("process"))
     return record if lives else None
+
+
+def _read_holder(path: Path) -> Holder | None:
+    record = read(path)
+    try:
+        return Holder(**{field.name: record[field.name] for field in fields(Holder)}) if record else None
+    except KeyError:
+        return None
+
+
+def _refusal(holder: Holder | None, now: datetime) -> Refused:
+    if holder is None:
+        return Refused(
+            "another command is already running on this cluster", hint="wait until it ends; haop status works meanwhile"
+        )
+    since = datetime.fromisoformat(holder.since)
+    return Refused(
+        f"`haop {holder.command}` (process {holder.pid}, started by {holder.actor}) has been running on this cluster "
+        f"since {since.astimezone():%H:%M:%S} ({_duration((now - since).total_seconds())})",
+        hint=f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile",
+    )
+
+
+def _duration(seconds: float) -> str:
+    """The duration in its largest unit.
+
+    >>> _duration(7.3), _duration(130), _duration(7200)
+    ('7 s', '2 min', '2 h')
+    """
+    for length, unit in ((3600, "h"), (60, "min")):
+        if seconds >= length:
+            return f"{seconds // length:.0f} {unit}"
+    return f"{max(seconds, 0):.0f} s"
 
 
 def _write(descriptor: int, record: Mapping[str, Any]) -> None:

@@ -1,6 +1,6 @@
-"""Where a cluster has moved to, and from where it is being filled: records that outlive the command.
+"""The persistent records of `haop move`: the destination of the old cluster, and the source of the new one.
 
-A cluster that has moved is kept, and must not accept writes again beside its successor.
+A cluster that has moved is kept, and must not accept writes again while its successor does.
 """
 
 import json
@@ -13,62 +13,62 @@ from haop.model.service import Endpoint
 from haop.project import STATE, Project
 from haop.system import state_file
 
-ELSEWHERE = "elsewhere"  # the name of that other cluster's primary among the nodes
+ELSEWHERE = "elsewhere"  # the node name that stands for the source cluster's primary
 _DEPARTURE, _ARRIVAL = "moved.json", "arriving.json"
-_ALLOWED = {"move", "down", "logs", "events"}  # commands that a cluster still obeys which is not in its place
+_ALLOWED = {"move", "down", "logs", "events"}  # commands that still work on a moved cluster or an unfinished copy
 
 
 @dataclass(frozen=True, slots=True)
 class Departure:
-    """What was left behind when writes stopped."""
+    """The state of the source cluster when its writes stopped."""
 
-    to: str  # the folder of the cluster that takes its place
-    primary: str  # the node that was the primary last
-    last: str  # the position of its last record
+    to: str  # the project folder of the destination
+    primary: str  # the last primary
+    last: str  # the LSN of its last WAL record
 
 
 @dataclass(frozen=True, slots=True)
 class Arrival:
-    """A cluster whose place this one is about to take."""
+    """The source cluster that this cluster is about to replace."""
 
-    origin: str  # its folder
-    host: str  # its primary, as the nodes here reach it
+    origin: str  # the source's project folder
+    host: str  # the source's primary, as this cluster's nodes reach it
     port: int
 
 
 def leave(project: Project, departure: Departure | None) -> None:
-    """From now on its commands refuse to start it; None: it has its place."""
+    """Record that the cluster has moved, so that commands refuse to start it; None removes the record."""
     _write(project, _DEPARTURE, departure)
 
 
 def departure(project: Project) -> Departure | None:
-    """How it left; None if it has its place."""
+    """The record of the cluster's move; None if it has not moved."""
     found = _read(project, _DEPARTURE)
     return Departure(**found) if found else None
 
 
 def arrive(project: Project, arrival: Arrival | None) -> None:
-    """From now on it is the copy of another cluster; None: it is one of its own."""
+    """Record that the cluster is a copy of another one; None removes the record."""
     _write(project, _ARRIVAL, arrival)
 
 
 def arrival(project: Project) -> Arrival | None:
-    """Of which cluster it is a copy; None: it is one of its own."""
+    """The record of the cluster's source; None if the cluster is not a copy."""
     found = _read(project, _ARRIVAL)
     return Arrival(**found) if found else None
 
 
 def source(project: Project) -> Endpoint | None:
-    """The primary that it is a copy of; None if there is none."""
+    """The primary of the source cluster; None if this cluster is not a copy."""
     found = arrival(project)
     return Endpoint(found.host, found.port) if found else None
 
 
 def require_here(project: Project, command: str) -> None:
-    """Refuse a command that would start it beside its successor, or that is meant for that one.
+    """Refuse a command that would start a moved cluster, or that is meant for its successor.
 
     Raises:
-        Refused: it has moved, or is a copy.
+        Refused: the cluster has moved, or is a copy.
     """
     if command in _ALLOWED:
         return

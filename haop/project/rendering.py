@@ -36,8 +36,8 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         places: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    beside = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
-    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *beside]
+    sidecar_files = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
+    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
     values = {
@@ -122,7 +122,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
 
     Args:
         spec: the cluster as `haop.toml` declares it.
-        shared: the settings that Patroni makes.
+        shared: the settings that Patroni manages.
         more: the values of `initdb.sh`.
     """
     values = {
@@ -139,7 +139,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
 
 
 def project(spec: ClusterSpec) -> dict[str, str]:
-    """The files that `haop init` writes beside `stack/`, as file name to content. Each call makes new passwords."""
+    """The files that `haop init` writes next to `stack/`, as file name to content. Each call makes new passwords."""
     environment = _environment()
     toml = environment.get_template("project/haop.toml.j2").render(
         name=spec.name,
@@ -190,7 +190,7 @@ def override(values: Mapping[str, object]) -> str:
 
 
 def manifest(values: Mapping[str, object]) -> str:
-    """A cluster for CloudNativePG."""
+    """A CloudNativePG `Cluster` manifest."""
     return _rendered(["cnpg.yaml"], values)["cnpg.yaml"]
 
 

@@ -54,7 +54,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
         write_legacy_certificate("ca", tls / "ca.crt", "ca")
         for node in cluster.project.spec.nodes:
             write_legacy_certificate(node.name, tls / f"{node.name}.crt", "ca")
-        patched.setattr(certificates, "_current", lambda *_: True)
+        patched.setattr(certificates, "_is_current", lambda *_: True)
         with support.running(cluster):
             patched.undo()
             yield cluster

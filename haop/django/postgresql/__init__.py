@@ -1,1 +1,1 @@
-"""A Django database backend: the one for PostgreSQL, with connections that follow a failover."""
+"""Django's PostgreSQL backend, with connections that follow a failover. Begin with `base.py`."""

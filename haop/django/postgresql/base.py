@@ -1,4 +1,4 @@
-"""Django's PostgreSQL backend with connections that follow a failover.
+"""The backend's `DatabaseWrapper`: replaces connections that a failover has made unusable.
 
 A lost connection is replaced before a statement is sent on it. If a server refuses a write as read-only (SQLSTATE
 25006), the connection is replaced and the write is sent again. A write that was sent and not answered raises an error:
@@ -28,7 +28,7 @@ from haop.django.routes import PREFER_STANDBY, READ_WRITE, Route
 from haop.django.scope import scope
 
 # A connection for reads that had to use the primary is closed after this time; the next one looks for a standby.
-_SUBSTITUTE_SECONDS = 10.0
+_FALLBACK_SECONDS = 10.0
 READ_ONLY = "25006"
 _NO_QUEUE = -1  # as `max_waiting` of a pool: its queue is always too long; 0 would mean no limit
 
@@ -36,7 +36,7 @@ _NO_QUEUE = -1  # as `max_waiting` of a pool: its queue is always too long; 0 wo
 class DatabaseWrapper(base.DatabaseWrapper):
     """The connection of one thread to one alias."""
 
-    # psycopg with another `connect`.
+    # The psycopg module, with `connect` replaced.
     Database: Any = SimpleNamespace(**{**vars(psycopg), "connect": ClusterConnection.connect})
     creation_class = parts.Creation
     client_class = parts.Client
@@ -44,11 +44,11 @@ class DatabaseWrapper(base.DatabaseWrapper):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.execute_wrappers.append(self._statement)
-        self._must_reconnect = self._is_substitute = self._unused = self._connecting = False
+        self.execute_wrappers.append(self._wrap_execute)
+        self._must_reconnect = self._is_fallback = self._unused = self._connecting = False
         self.has_state = False  # the session has settings, locks or a transaction that later statements may need
         self.next_is_read = False  # the next statement is a read of Django's ORM or of the kit
-        self._taking_from: Any = None  # the pool, while `_open_or_take` asks it for a connection
+        self._checkout_pool: Any = None  # the pool, while `_open_or_check_out` asks it for a connection
 
     @cached_property
     def route(self) -> Route:
@@ -77,8 +77,8 @@ class DatabaseWrapper(base.DatabaseWrapper):
     @property
     def pool(self) -> Any:
         """Django's connection pool, with the kit's connections."""
-        if self._taking_from:
-            return self._taking_from
+        if self._checkout_pool:
+            return self._checkout_pool
         options = self.settings_dict["OPTIONS"]
         pool_options = {} if options.get("pool") is True else options.get("pool")
         if isinstance(pool_options, dict) and "connection_class" not in pool_options:
@@ -93,16 +93,16 @@ class DatabaseWrapper(base.DatabaseWrapper):
     def get_new_connection(self, conn_params: Mapping[str, Any]) -> Any:
         """Open a connection, as Django does; fails at once while the route is down, also with a pool."""
         self._must_reconnect = self.has_state = False
-        connection = self._open_or_take(conn_params)
+        connection = self._open_or_check_out(conn_params)
         while self.pool and connection.is_gone():  # the pool had it when its server failed
             self.connection = connection
             self.drop()
-            connection = self._open_or_take(conn_params)
-        self._is_substitute = False
-        self._limit_substitute(connection)
+            connection = self._open_or_check_out(conn_params)
+        self._is_fallback = False
+        self._limit_fallback(connection)
         return connection
 
-    def _open_or_take(self, conn_params: Mapping[str, Any]) -> Any:
+    def _open_or_check_out(self, conn_params: Mapping[str, Any]) -> Any:
         """A new connection, or one of the pool.
 
         A pool is closed once, when the route goes down; a wait in the next pool would last until its timeout. So the
@@ -111,7 +111,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         while pool := self.pool:
             if down := self.route.down:
                 raise RouteDown(f"{self.route}: {down.reason}")
-            self._taking_from = pool
+            self._checkout_pool = pool
             try:
                 return super().get_new_connection(conn_params)
             except psycopg.OperationalError as error:
@@ -122,7 +122,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
                 else:
                     raise
             finally:
-                self._taking_from = None
+                self._checkout_pool = None
         return super().get_new_connection(conn_params)
 
     def connect(self) -> None:
@@ -158,7 +158,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         return not (self._must_reconnect or self._is_gone() or self._is_demoted()) and super().is_usable()
 
     def close_if_unusable_or_obsolete(self) -> None:
-        """Before and after each request. Also closes the connection if the role of its server has changed."""
+        """Runs before and after each request. Also closes the connection if the role of its server has changed."""
         if self.connection is None or self.in_atomic_block:
             return
         self.has_state = False  # the next request does not need it
@@ -197,12 +197,12 @@ class DatabaseWrapper(base.DatabaseWrapper):
             self.route.connection_lost(self.connection.place)
         return True
 
-    def _statement(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:  # noqa: FBT001 - Django's signature
-        """Wraps each statement: notes writes, and handles a lost connection."""
+    def _wrap_execute(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:  # noqa: FBT001 - Django's signature
+        """Wrap each statement: record writes, and handle a lost connection."""
         if self.next_is_read:
             self.next_is_read = False
         else:
-            self._note_effects(statements.text(sql))
+            self._record_effects(statements.text(sql))
         try:
             return execute(sql, params, many, context)
         except (OperationalError, InterfaceError, InternalError) as error:
@@ -210,14 +210,14 @@ class DatabaseWrapper(base.DatabaseWrapper):
                 raise
             if self.in_atomic_block or self.has_state or not self.autocommit:
                 raise type(error)(*error.args) from Demoted(str(error))
-            # The server has executed nothing: another one can do it.
+            # The server has executed nothing: the statement is safe to send to another server.
             self.drop()
             self.ensure_connection()
             context["cursor"].cursor = self.create_cursor()
             return execute(sql, params, many, context)
 
-    def _note_effects(self, statement: str) -> None:
-        """Note what a statement changes: data of the client, or the state of the session."""
+    def _record_effects(self, statement: str) -> None:
+        """Record what a statement changes: data of the client, or the state of the session."""
         self.has_state = self.has_state or statements.changes_session(statement)
         if statements.calls_function(statement):
             scope().called_function = True
@@ -228,11 +228,11 @@ class DatabaseWrapper(base.DatabaseWrapper):
         """Whether the server is read-only; a session that has set itself to read-only does not count."""
         return bool(self.connection.is_standby or (self.connection.is_read_only and not self.has_state))
 
-    def _limit_substitute(self, connection: ClusterConnection) -> None:
+    def _limit_fallback(self, connection: ClusterConnection) -> None:
         """Close the connection soon if it uses the primary in place of a standby."""
         if self.route.wants == PREFER_STANDBY and not connection.is_standby:
-            self._is_substitute = True
-            soon = time.monotonic() + _SUBSTITUTE_SECONDS
+            self._is_fallback = True
+            soon = time.monotonic() + _FALLBACK_SECONDS
             self.close_at = soon if self.close_at is None else min(self.close_at, soon)
 
     def _is_gone(self) -> bool:
@@ -244,7 +244,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         The server does not inform idle sessions, so the route of `default` is checked, too. Otherwise this thread would
         keep two connections to the new primary.
         """
-        if self.route.wants != PREFER_STANDBY or self._is_substitute:
+        if self.route.wants != PREFER_STANDBY or self._is_fallback:
             return False
         primary: Any = connections[DEFAULT]
         route: Route = primary.route
@@ -252,8 +252,8 @@ class DatabaseWrapper(base.DatabaseWrapper):
 
     def _is_demoted(self) -> bool:
         """Whether its server is a standby, but this alias needs the primary."""
-        ours = isinstance(self.connection, ClusterConnection)
-        return ours and self.route.wants == READ_WRITE and self.connection.is_standby
+        from_kit = isinstance(self.connection, ClusterConnection)
+        return from_kit and self.route.wants == READ_WRITE and self.connection.is_standby
 
 
 def _close_pool(alias: str) -> None:
@@ -274,7 +274,7 @@ _POOL_CLOSER = "haop-pool"
 logging.getLogger("psycopg.pool").addFilter(lambda _: threading.current_thread().name != _POOL_CLOSER)
 
 
-def _leave_to_parent() -> None:
+def _detach_after_fork() -> None:
     """After a fork: leave inherited connections and pools to the parent process."""
     pools = vars(base.DatabaseWrapper)["_connection_pools"]
     for alias, pool in [*pools.items()]:
@@ -287,4 +287,4 @@ def _leave_to_parent() -> None:
 
 
 _INHERITED: list[Any] = []  # keeps the parent's pools alive: their cleanup would wait for threads of the parent
-os.register_at_fork(after_in_child=_leave_to_parent)
+os.register_at_fork(after_in_child=_detach_after_fork)

@@ -23,8 +23,8 @@ from haop.django import reading
 _CONNECTION_ERRORS = (OperationalError, InterfaceError, psycopg.OperationalError)
 
 
-class _Reads:
-    """The common part of the compilers for reads."""
+class _RetriesReads:
+    """A mixin for compilers that retries reads."""
 
     using: str | None
     connection: Any
@@ -61,9 +61,9 @@ def _with_first_chunk(chunks: Any, size: int) -> Iterator[Any]:
     return iter(() if first is None else (first,))
 
 
-class SQLCompiler(_Reads, compiler.SQLCompiler):
-    """For lists and single rows."""
+class SQLCompiler(_RetriesReads, compiler.SQLCompiler):
+    """Compiles queries for lists and single rows."""
 
 
-class SQLAggregateCompiler(_Reads, compiler.SQLAggregateCompiler):
-    """For counts and sums."""
+class SQLAggregateCompiler(_RetriesReads, compiler.SQLAggregateCompiler):
+    """Compiles aggregate queries, such as counts and sums."""

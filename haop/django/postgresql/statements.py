@@ -49,9 +49,9 @@ def changes_session(statement: str) -> bool:
 
 @cache
 def noting_writes(cursor: Any) -> Any:
-    """A subclass of that cursor class. It notes writes that Django's `execute_wrappers` do not see."""
+    """A subclass of that cursor class that records the writes which bypass Django's `execute_wrappers`."""
 
-    class NotingWrites(cursor):  # type: ignore[misc]
+    class WriteTrackingCursor(cursor):  # type: ignore[misc]
         """Counts `copy` and `callproc` as writes."""
 
         def copy(self, *args: Any, **kwargs: Any) -> Any:
@@ -62,4 +62,4 @@ def noting_writes(cursor: Any) -> Any:
             scope().writes()
             return super().callproc(*args, **kwargs)
 
-    return NotingWrites
+    return WriteTrackingCursor

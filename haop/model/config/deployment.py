@@ -7,7 +7,7 @@ from dataclasses import dataclass
 class Deployment:
     """A runtime with the engine that runs on it."""
 
-    runtime: str  # as in haop.toml
+    runtime: str  # the value of cluster.runtime in haop.toml
     in_containers: bool  # whether the nodes are containers, which Docker starts without haop
     has_service_network: bool  # whether services reach each other by name, on the networks of one Compose project
     has_guard: bool  # whether haop's guard fails over; else Patroni does, and starts the servers

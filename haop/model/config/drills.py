@@ -11,34 +11,34 @@ from haop.model.config.table import SpecError, Table
 _PATH = re.compile(r"/[!-\"$-~]*")
 _URL = re.compile(r"https?://[!-~]+", re.IGNORECASE)
 HEALTH = "/api/health/"
-PAGES = "web"  # the table that names them
+PAGES = "web"  # the table of haop.toml that names the pages
 
 
 @dataclass(frozen=True, slots=True)
 class Objectives:
-    """What a drill is judged by."""
+    """The recovery objectives (RTO and RPO) that a drill must meet."""
 
     write_recovery_seconds: float = 5.0
     read_recovery_seconds: float = 1.0
     lost_writes: int = 0
-    by_drill: Mapping[str, "Objectives"] = field(default_factory=dict)  # exceptions
+    by_drill: Mapping[str, "Objectives"] = field(default_factory=dict)  # overrides, by drill name
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
-        """From `[objectives]`; the table of a drill only has what differs."""
+        """Parse `[objectives]`; the subtable of a drill overrides single values."""
         general = cls().changed(table)
-        exceptions = {name: table.table(name) for name, value in table.values.items() if isinstance(value, dict)}
-        made = {name: general.changed(each) for name, each in exceptions.items()}
-        for each in (table, *exceptions.values()):
+        overrides = {name: table.table(name) for name, value in table.values.items() if isinstance(value, dict)}
+        parsed = {name: general.changed(each) for name, each in overrides.items()}
+        for each in (table, *overrides.values()):
             each.close()
-        return replace(general, by_drill=made)
+        return replace(general, by_drill=parsed)
 
     def of(self, drill: str) -> "Objectives":
-        """Those of one drill."""
+        """The objectives of one drill, with its overrides."""
         return self.by_drill.get(drill, self)
 
     def document(self) -> dict[str, Any]:
-        """As JSON, without exceptions."""
+        """The JSON document, without the overrides."""
         return {
             "write_recovery_seconds": self.write_recovery_seconds,
             "read_recovery_seconds": self.read_recovery_seconds,
@@ -46,7 +46,7 @@ class Objectives:
         }
 
     def changed(self, table: Table) -> Self:
-        """These objectives with the values of a table."""
+        """A copy, overridden by the values of a table."""
         return replace(
             self,
             write_recovery_seconds=table.duration("write_recovery", self.write_recovery_seconds),
@@ -93,13 +93,13 @@ class PagesSpec:
             write: the page to write to if the table names none.
         """
         expected = "a path such as /items/"
-        made = cls(
+        parsed = cls(
             url=url,
             read=table.shaped("read_page", _PATH, expected) or read,
             write=table.shaped("write_page", _PATH, expected) or write,
             health=table.shaped("health_page", _PATH, expected) or HEALTH,
         )
-        return made if made.read or made.write else None
+        return parsed if parsed.read or parsed.write else None
 
     @classmethod
     def of(cls, top: Table, sidecars: Mapping[str, Any], runtime: str) -> Self | None:
@@ -120,6 +120,6 @@ class PagesSpec:
         if not usable(url, path=False):
             expected = "a scheme, a host and a port such as http://127.0.0.1:8000"
             raise SpecError(table.key("url"), f"expected {expected}, not {url!r}")
-        made = cls.from_table(table, url)
+        parsed = cls.from_table(table, url)
         table.close()
-        return made
+        return parsed

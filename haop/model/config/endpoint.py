@@ -12,20 +12,20 @@ LOOPBACK = "127.0.0.1"
 EVERY_ADDRESS = "0.0.0.0"  # noqa: S104 - only where haop.toml asks for it
 PORT = 5450
 PRIMARY_NAME, REPLICA_NAME = "db", "db-replica"  # on the network of a Compose stack
-WAIT_SECONDS = 30  # of a new connection while there is no primary; Patroni may need 20 s
-_LOWEST_PORT = 1024  # it does not run as root
+WAIT_SECONDS = 30  # how long a new connection waits for a primary; Patroni may need 20 s
+_LOWEST_PORT = 1024  # the proxy does not run as root
 _SERVICE = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProxySpec:
-    """Where the endpoint listens, and for whom. A port of 0 is not published."""
+    """The endpoint's listen address, ports and allowed clients. A port of 0 is not published."""
 
     port: int = PORT
     replica_port: int = PORT + 1
     listen: str = LOOPBACK
-    allow: tuple[str, ...] = ()  # networks of clients, besides its own
-    service: str | None = None  # of the application's Compose project, in whose place it runs
+    allow: tuple[str, ...] = ()  # client networks, in addition to the endpoint's own
+    service: str | None = None  # the service of the application's Compose project that the endpoint replaces
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
@@ -36,7 +36,7 @@ class ProxySpec:
         """
         enabled = table.flag("enabled", default=True) and given
         port = table.whole("port", at_least=0, at_most=65534, default=PORT)
-        made = cls(
+        spec = cls(
             port=port,
             replica_port=table.whole("replica_port", at_least=0, at_most=65535, default=port and port + 1),
             listen=table.text("listen", LOOPBACK) or LOOPBACK,
@@ -44,8 +44,8 @@ class ProxySpec:
             service=table.shaped("service", _SERVICE, "the name of a Compose service"),
         )
         table.close()
-        made._check(table)
-        return made if enabled else None
+        spec._check(table)
+        return spec if enabled else None
 
     def _check(self, table: Table) -> None:
         if self.port and self.port == self.replica_port:
@@ -65,10 +65,10 @@ class ProxySpec:
             raise SpecError(table.key("allow"), problem)
 
     def check_runtime(self, runtime: str) -> None:
-        """Check the keys that depend on where it runs.
+        """Check the keys that depend on the runtime.
 
         Raises:
-            SpecError: one cannot be used there.
+            SpecError: a key is invalid with that runtime.
         """
         if runtime == "compose":
             return
@@ -82,16 +82,16 @@ class ProxySpec:
 
     @property
     def ports(self) -> tuple[int, ...]:
-        """Those that it uses on its machine."""
+        """The ports that the endpoint publishes."""
         return tuple(filter(None, (self.port, self.replica_port)))
 
     @property
     def names(self) -> tuple[str, ...]:
-        """What clients call it, besides localhost: TLS ends at the servers, so their certificates need these."""
+        """The endpoint's host names besides localhost. TLS ends at the servers, so their certificates need them."""
         own = () if self.listen in {LOOPBACK, EVERY_ADDRESS} else (self.listen,)
         return PRIMARY_NAME, REPLICA_NAME, *filter(None, [self.service]), *own
 
     @property
     def reached_at(self) -> str:
-        """Its address for clients on the same machine."""
+        """The endpoint's address for clients on the same machine."""
         return LOOPBACK if self.listen == EVERY_ADDRESS else self.listen

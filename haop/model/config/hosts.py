@@ -20,9 +20,9 @@ _ENGINE = re.compile(
 _VERSION = re.compile(r"3\.\d{1,3}\.\d{1,3}")
 _WATCHDOG = re.compile(r"/dev/(?:[\w-]+/)*watchdog\d*")  # Patroni writes to it: no other device
 _WITNESS = "add a small third one as a witness, which needs no node"
-VOTER = "etcd-"  # with the name of its host: a member of etcd
-WATCHER = "watch-"  # the same: tells etcd that a leader's container has ended
-PROXY = "proxy-"  # the same: leads to the primary
+VOTER = "etcd-"  # service prefix, followed by the host's name: an etcd member
+WATCHER = "watch-"  # likewise: releases the leader key in etcd when the primary's container exits
+PROXY = "proxy-"  # likewise: the endpoint, which routes to the primary
 REST_AFTER = 2576  # Patroni of a node listens on the node's port plus this: 8008 for 5432
 HERE = "unix:///var/run/docker.sock"
 EVERY = "0.0.0.0"  # noqa: S104 - see HostSpec.bound
@@ -43,12 +43,12 @@ class HostSpec:
 
     @property
     def socket(self) -> str:
-        """The socket of its Docker engine there."""
+        """The path of the Docker socket on the host."""
         return urlsplit(self.docker).path or urlsplit(HERE).path
 
     @property
     def bound(self) -> str:
-        """What its servers listen on: the address itself, unless it is a name."""
+        """The listen address of the host's servers: its IP address, or all addresses if it has a name."""
         try:
             return f"[{self.address}]" if ipaddress.ip_address(self.address).version == 6 else self.address
         except ValueError:
@@ -57,12 +57,12 @@ class HostSpec:
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How soon Patroni notices a failure, in seconds (its documentation, "Dynamic Configuration Settings").
+    """Patroni's timeouts for failure detection, in seconds (its documentation, "Dynamic Configuration Settings").
 
     etcd sends a heartbeat every 100 ms, and may need that long for a round trip (its documentation, "Tuning").
     """
 
-    ttl: int  # of the leader's key in etcd
+    ttl: int  # of the leader key in etcd
     loop_wait: int
     retry_timeout: int
     round_trip: float  # between two hosts, at most
@@ -78,24 +78,23 @@ class HostsSpec:
 
     machines: tuple[HostSpec, ...]
     voters: tuple[str, ...]  # hosts with a member of etcd
-    etcd_port: int = 2379  # the next one is that of its peers
+    etcd_port: int = 2379  # the client port; the peer port is the next one
     etcd_version: str = ETCD_VERSION
     pace: str = "lan"
-    allow: tuple[str, ...] | None = None  # networks of clients, beside hosts and operators; None: every address
+    allow: tuple[str, ...] | None = None  # client networks, besides hosts and operators; None: every address
     watchdog: str | None = None  # the device of each host
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
-    watch: bool = True  # whether a leader whose container has ended is replaced at once
+    watch: bool = True  # whether a primary whose container has exited is replaced at once
     endpoint: ProxySpec | None = None  # on each host
 
     def __bool__(self) -> bool:
         return bool(self.machines)
 
     def host(self, name: str) -> HostSpec:
-        """The host of that name."""
         return next(host for host in self.machines if host.name == name)
 
     def on(self, host: str) -> dict[str, bool]:
-        """The services that a host has beside its nodes, and whether they are wanted there."""
+        """The services of a host other than its nodes, and whether each is enabled there."""
         return {
             f"{VOTER}{host}": host in self.voters,
             f"{WATCHER}{host}": self.watch,
@@ -104,10 +103,10 @@ class HostsSpec:
 
     @classmethod
     def of(cls, hosts: tuple[HostSpec, ...], *, etcd_port: int = 2379) -> Self:
-        """These hosts for a new cluster: as many as possible vote, and no other network is admitted.
+        """The defaults of a new cluster: as many etcd members as possible, and no other network is admitted.
 
         Raises:
-            SpecError: they cannot vote.
+            SpecError: the hosts cannot form a quorum.
         """
         return cls(
             machines=hosts, voters=_voters((), tuple(host.name for host in hosts)), etcd_port=etcd_port, allow=()
@@ -115,15 +114,15 @@ class HostsSpec:
 
     @classmethod
     def from_tables(cls, top: Table) -> Self:
-        """From `[[hosts]]`, `[etcd]` and `[patroni]`.
+        """Parse `[[hosts]]`, `[etcd]` and `[patroni]`.
 
         Raises:
-            SpecError: a key cannot be used, or these hosts cannot vote.
+            SpecError: a key cannot be used, or the hosts cannot form a quorum.
         """
         etcd, patroni = top.table("etcd", required=False), top.table("patroni", required=False)
         hosts = _hosts(top)
         names = tuple(host.name for host in hosts)
-        made = cls(
+        spec = cls(
             machines=hosts,
             voters=_voters(etcd.texts("hosts"), names),
             etcd_port=etcd.whole("port", at_least=1024, at_most=65534, default=2379),
@@ -137,14 +136,14 @@ class HostsSpec:
         )
         etcd.close()
         patroni.close()
-        return made
+        return spec
 
 
 NO_HOSTS = HostsSpec(machines=(), voters=())
 
 
 def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
-    """Hosts as an operator types them.
+    """Parse the values of `--host`.
 
     Raises:
         SpecError: a text has another form.
@@ -163,7 +162,7 @@ def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
 
 
 def is_address(text: str) -> bool:
-    """Whether it is an IP address that other machines can use, and not a name.
+    """Whether the text is an IP address that other machines can use, and not a name.
 
     >>> is_address("10.0.0.1"), is_address("h1"), is_address("fe80::1%eth0")
     (True, False, False)
@@ -176,7 +175,7 @@ def is_address(text: str) -> bool:
 
 
 def watchdog_hint(device: str) -> str:
-    """What gives a host a watchdog that a node can use."""
+    """The hint that explains how to set up a watchdog device for a node."""
     return f"on the host, as root and at each boot: modprobe softdog (unless it has a watchdog); chown 999 {device}"
 
 
@@ -191,7 +190,7 @@ def _allowed(patroni: Table) -> tuple[str, ...] | None:
 
 
 def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:
-    """From `[endpoint]`, or from `patroni.proxy`, its former name, which has no port for standbys."""
+    """Parse `[endpoint]`, or `patroni.proxy`, its former name, which has no port for standbys."""
     port = patroni.whole("proxy", at_least=0, at_most=65535, default=0)
     if 0 < port < 1024:
         raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {port}")
@@ -213,8 +212,8 @@ def _hosts(top: Table) -> tuple[HostSpec, ...]:
             table.shaped("address", _ADDRESS, "an IP address or a host name") or "127.0.0.1",
         )
         table.close()
-        if (twin := next((i for i, each in enumerate(hosts) if each.name == host.name), None)) is not None:
-            raise SpecError(table.key("name"), f"'{host.name}' is already the name of hosts[{twin}]")
+        if (duplicate := next((i for i, each in enumerate(hosts) if each.name == host.name), None)) is not None:
+            raise SpecError(table.key("name"), f"'{host.name}' is already the name of hosts[{duplicate}]")
         if other := next((each.name for each in hosts if each.address == host.address), None):
             raise SpecError(table.key("address"), f"{host.address} is already the address of host '{other}'")
         hosts.append(host)
@@ -222,7 +221,7 @@ def _hosts(top: Table) -> tuple[HostSpec, ...]:
 
 
 def _voters(wanted: Sequence[str], hosts: Sequence[str]) -> tuple[str, ...]:
-    """The hosts that vote: those of `haop.toml`, else as many as can."""
+    """The hosts with an etcd member: those in `haop.toml`, else the largest odd number of them."""
     if unknown := [name for name in wanted if name not in hosts]:
         raise SpecError("etcd.hosts", f"there is no host '{unknown[0]}'; hosts: {', '.join(hosts)}")
     voters = tuple(dict.fromkeys(wanted)) or tuple(hosts if len(hosts) % 2 else hosts[:-1])
@@ -235,69 +234,66 @@ def _voters(wanted: Sequence[str], hosts: Sequence[str]) -> tuple[str, ...]:
     return voters
 
 
-class Placed(Protocol):
-    """A node, as `haop.toml` places it."""
+class _NodeLike(Protocol):
+    """A node with its host and port."""
 
     @property
-    def name(self) -> str:
-        """Its name."""
+    def name(self) -> str: ...
 
     @property
-    def host(self) -> str | None:
-        """Where it runs."""
+    def host(self) -> str | None: ...
 
     @property
-    def port(self) -> int:
-        """Where its server listens."""
+    def port(self) -> int: ...
 
 
-def ports_on(host: HostSpec, places: HostsSpec, nodes: Iterable[Placed]) -> dict[str, tuple[int, int]]:
+def ports_on(host: HostSpec, places: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, int]]:
     """The ports of each service that listens on a host."""
     voter = {f"{VOTER}{host.name}": (places.etcd_port, places.etcd_port + 1)} if host.name in places.voters else {}
     return voter | {node.name: (node.port, node.port + REST_AFTER) for node in nodes if node.host == host.name}
 
 
-def check_places(places: HostsSpec, nodes: Iterable[Placed], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
-    """Check that every part has an address and a port of its own.
+def check_places(places: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
+    """Check that every service has an address and a port of its own.
 
     Args:
         places: the hosts.
         nodes: the nodes.
-        sidecars: the services beside them, each with its host.
+        sidecars: the sidecars, each with its host.
 
     Raises:
-        SpecError: two parts would collide, or others could not reach one.
+        SpecError: two services would collide, or a host is unreachable for the others.
     """
     _check_addresses(places)
     taken = {(host, port): "etcd" for host in places.voters for port in (places.etcd_port, places.etcd_port + 1)}
-    for place in (
+    for listener in (
         (host.name, port) for host in places.machines for port in (places.endpoint.ports if places.endpoint else ())
     ):
-        if place in taken:
-            raise SpecError("endpoint.port", f"{place[1]} is already the port of etcd on {place[0]}")
-        taken[place] = "the endpoint"
-    for home, sidecar in sidecars:
+        if listener in taken:
+            raise SpecError("endpoint.port", f"{listener[1]} is already the port of etcd on {listener[0]}")
+        taken[listener] = "the endpoint"
+    for sidecar_host, sidecar in sidecars:
         for port in range(sidecar.port, sidecar.port + sidecar.ports if sidecar.port else 0):
-            if other := taken.get((home, port)):
-                raise SpecError(f"{sidecar.name}.port", f"{port} is already the port of {other} on {home}")
-            taken[home, port] = f"[{sidecar.name}]"
+            if other := taken.get((sidecar_host, port)):
+                raise SpecError(f"{sidecar.name}.port", f"{port} is already the port of {other} on {sidecar_host}")
+            taken[sidecar_host, port] = f"[{sidecar.name}]"
     for index, node in enumerate(nodes):
         name, host, port = node.name, node.host, node.port
-        for number, what in ((port, f"node '{name}'"), (port + REST_AFTER, f"Patroni of '{name}'")):
+        for number, user in ((port, f"node '{name}'"), (port + REST_AFTER, f"Patroni of '{name}'")):
             if number > _HIGHEST:
                 raise SpecError(
                     f"nodes[{index}].port", f"expected at most {_HIGHEST - REST_AFTER}: Patroni uses {number}"
                 )
             if other := taken.get((str(host), number)):
-                raise SpecError(f"nodes[{index}].port", f"{what} would use port {number} of {host}, as {other} does")
-            taken[str(host), number] = what
+                raise SpecError(f"nodes[{index}].port", f"{user} would use port {number} of {host}, as {other} does")
+            taken[str(host), number] = user
 
 
-def check_sidecars(places: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[Placed]) -> None:
-    """Check that the sidecars fit on a host; `places` is None on one machine.
+def check_sidecars(places: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[_NodeLike]) -> None:
+    """Check the hosts and names of the sidecars; `places` is empty on one machine.
 
     Raises:
-        SpecError: there is no such host, or it would need something that Patroni decides.
+        SpecError: a host is unknown, a name is taken, or a sidecar needs a setting that Patroni controls.
     """
     hosts = [host.name for host in places.machines] if places else []
     taken = {node.name for node in nodes}
@@ -307,7 +303,7 @@ def check_sidecars(places: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterab
         if sidecar.host and sidecar.host not in hosts:
             raise SpecError(f"{sidecar.name}.host", f"there is no host '{sidecar.host}'; hosts: {', '.join(hosts)}")
         if places and sidecar.zero_loss:
-            problem = "Patroni decides what a commit waits for; remove it"
+            problem = "Patroni decides user a commit waits for; remove it"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
         if places and sidecar.name in taken:
             raise SpecError("nodes", f"name: '{sidecar.name}' is reserved; choose another name")

@@ -53,7 +53,6 @@ class ComposeSpec:
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
-        """Validate `[compose]`."""
         spec = cls(
             image=table.shaped("image", IMAGE, "the name of an image such as postgres:17"),
             memory=table.shaped("memory", _SIZE, "a size such as 512m or 2g"),
@@ -67,9 +66,9 @@ class ComposeSpec:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """Where PostgreSQL's official image keeps its data: the mount of the volume, and the data directory below it.
+    """The paths in PostgreSQL's official image: the volume's mount point, and the data directory below it.
 
-    The data directory is never the mount itself: the fence marker and unfinished clones are beside it.
+    The data directory is never the mount itself: the fence marker and unfinished clones are its siblings.
     """
 
     mount: str
@@ -95,12 +94,11 @@ class GuardSpec:
     salvage: bool = True  # before a promotion, replay the WAL that only the dead primary has
     rebuild: bool = False  # clone a node again if it cannot rejoin otherwise
     stopped_after_seconds: float = _STOPPED_SECONDS  # a primary is replaced if it is stopped for so long
-    metrics: int = 0  # the port on this machine where Prometheus finds them; 0: none
+    metrics: int = 0  # the port of the guard's Prometheus metrics on this machine; 0: none
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
-        """From `[guard]`."""
-        made = cls(
+        spec = cls(
             enabled=table.flag("enabled", default=True),
             salvage=table.flag("salvage", default=True),
             rebuild=table.flag("rebuild", default=False),
@@ -108,11 +106,11 @@ class GuardSpec:
             metrics=table.whole("metrics", at_least=0, at_most=65535, default=0),
         )
         table.close()
-        return made
+        return spec
 
 
 def notifies(top: Table) -> bool:
-    """Whether the document has the table, which is empty.
+    """Whether `haop.toml` has `[notify]`, a table without keys.
 
     Raises:
         SpecError: the table has a key, or [monitoring] is there, too.
@@ -132,13 +130,12 @@ class Compatibility:
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
-        """From `[compatibility]`."""
-        made = cls(
+        spec = cls(
             psql_superuser=table.flag("psql_superuser", default=False),
             former_event_names=table.flag("former_event_names", default=False),
         )
         table.close()
-        return made
+        return spec
 
     def event(self, document: Mapping[str, Any]) -> Mapping[str, Any]:
         """The JSON document of an event, with its former name if that is asked for."""
@@ -166,7 +163,7 @@ def parameters_from(table: Table) -> dict[str, str]:
 
 
 def max_connections(parameters: Mapping[str, str]) -> int:
-    """How many connections each server has."""
+    """The `max_connections` of each server."""
     return _number(parameters, "max_connections", 100)
 
 
@@ -175,10 +172,10 @@ def _number(parameters: Mapping[str, str], name: str, default: int) -> int:
 
 
 def check_limits(parameters: Mapping[str, str], *, nodes: int, archives: int) -> None:
-    """Check limits with which PostgreSQL would not start, or no standby or archive could follow.
+    """Refuse limits with which PostgreSQL would not start, or a standby or the archive could not connect.
 
     Raises:
-        SpecError: one is too low.
+        SpecError: a limit is too low.
     """
     number = partial(_number, parameters)
     reserved = number("superuser_reserved_connections", 3) + number("reserved_connections", 0)
@@ -193,10 +190,10 @@ def check_limits(parameters: Mapping[str, str], *, nodes: int, archives: int) ->
 
 
 def check_promise(parameters: Mapping[str, str], *, salvages: bool) -> None:
-    """Check what `backup.zero_loss` needs.
+    """Check the settings that `backup.zero_loss` requires.
 
     Raises:
-        SpecError: commits would not wait for the archive, or for ever; or no standby could be promoted.
+        SpecError: commits would not wait for the archive, or would wait for ever; or no standby could be promoted.
     """
     if parameters.get("synchronous_commit", "on").lower() != "on":
         # The archive applies nothing, so that commits with remote_apply would wait for ever.

@@ -1,4 +1,4 @@
-"""The interface of sidecars: services beside the nodes, each with its own table in `haop.toml`."""
+"""The interface of sidecars: the services other than nodes, each with its own table in `haop.toml`."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -12,12 +12,12 @@ from haop.model.service import Endpoint, Service
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Surroundings:
-    """What a sidecar knows about its cluster."""
+    """The facts about a cluster from which a sidecar builds its service."""
 
     cluster: str
     nodes: tuple[str, ...]
     places: tuple[Endpoint, ...]  # of the nodes, as a sidecar reaches them
-    apart: bool  # whether they have a network of their own, not that of their machine
+    apart: bool  # whether the nodes are on a Compose network, not on the host's network
     image: str  # of the nodes
     database: str
     owner: str
@@ -34,20 +34,20 @@ class Sidecar:
     """An additional service. Each kind is a frozen dataclass in a feature's `config.py`, listed in its `SIDECARS`."""
 
     name: ClassVar[str]  # of its table, its service and its container
-    table: ClassVar[str] = ""  # if it shares that of another
+    table: ClassVar[str] = ""  # set if it shares the table of another sidecar
     port_key: ClassVar[str] = "port"
-    runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # the others refuse its table
-    everywhere: ClassVar[bool] = False  # of a cluster over several hosts: one on each, named after it
-    settles: ClassVar[bool] = False  # there it can be on another host than the others
-    serves: ClassVar[bool] = True  # clients of the cluster notice its restart
+    runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # other runtimes refuse its table
+    everywhere: ClassVar[bool] = False  # multi-host: one instance on each host, named after the host
+    settles: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
+    serves: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
     logs_as_node: ClassVar[bool] = False  # its log has PostgreSQL's format: `haop logs` shows it
-    keys: ClassVar[tuple[str, ...]] = ()  # passwords in `.env`, which `haop init` makes
+    keys: ClassVar[tuple[str, ...]] = ()  # passwords in `.env`, which `haop init` generates
     templates: ClassVar[tuple[str, ...]] = ()  # files of `stack/`
 
-    host: str | None = None  # of a cluster over several: where all sidecars run; None: the first
+    host: str | None = None  # multi-host: the host of all sidecars; None: the first host
     zero_loss: bool = False  # whether commits wait until it has their WAL
     port: int  # on this machine; 0: none
     image: str | None
@@ -71,7 +71,7 @@ class Sidecar:
         return None
 
     def on(self, host: str) -> Self:
-        """The one of that host, if there is one everywhere."""
+        """The instance on that host, for a sidecar that runs on each host."""
         raise NotImplementedError
 
     def service(self, around: Surroundings) -> Service:
@@ -89,12 +89,12 @@ class Sidecar:
 
     @property
     def guest_of(self) -> str | None:
-        """The service of another Compose project as which it runs; that project creates and removes its container."""
+        """The service of another Compose project that this sidecar runs as; that project manages its container."""
         return None
 
     @property
     def ports(self) -> int:
-        """How many it uses on its host, over several: from `port` on."""
+        """The number of consecutive ports, from `port`, that the sidecar uses on its host in a multi-host cluster."""
         return 1
 
     @property
@@ -109,7 +109,7 @@ class Sidecar:
 
     @property
     def template_values(self) -> Mapping[str, object]:
-        """What its `templates` need in addition to the values of the cluster."""
+        """The values that its `templates` need in addition to the cluster's."""
         return {}
 
     @property

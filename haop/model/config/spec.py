@@ -35,7 +35,7 @@ ENVIRONMENTS = ("test", "production")
 _IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # tables, by runtime
 _WORD = re.compile(r"[a-z]+")
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
-# Of the database and its owner. They stand between quotes in scripts and SQL, and as they are in URLs.
+# Of the database and its owner. They are quoted in scripts and SQL, and unescaped in URLs.
 SQL_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 _SQL_NAME_RULE = "letters a-z and A-Z, digits, _, - and dots, at most 63"
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*|/[^\n:]+")
@@ -50,7 +50,7 @@ class Durability(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """One node: a name that never says a role, and the port its clients use."""
+    """One node: a name that is independent of its role, and the port its clients use."""
 
     name: str
     port: int
@@ -83,15 +83,14 @@ class LocalSpec:
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
-        """From `[local]`."""
-        made = cls(
+        parsed = cls(
             user=table.text("user", None),
             bindir=table.text("bindir", None),
             log_bytes=table.size("log_size", 10 * 2**20, at_least=2**16),
             log_files=table.whole("log_files", at_least=2, at_most=1000, default=5),
         )
         table.close()
-        return made
+        return parsed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,27 +103,27 @@ class ClusterSpec:
     runtime: str = "local"
     engine: str = "streaming"
     durability: Durability = Durability.ASYNC
-    sync_strict: bool = False  # commits wait while no standby confirms them; otherwise they go on with one copy
+    sync_strict: bool = False  # commits wait while no standby confirms them; otherwise they fall back to async
     environment: str = "test"
     database: str = "app"
     owner: str = "app"
     require_tls: bool = False  # of all clients
     objectives: Objectives = field(default_factory=Objectives)
-    drill_every_seconds: float = 0.0  # how often drills are wanted; 0: whenever
+    drill_every_seconds: float = 0.0  # the intended interval between drills; 0: none
     parameters: Mapping[str, str]
     guard: GuardSpec = field(default_factory=GuardSpec)
-    notify: bool = False  # whether the guard tells somebody what happened
+    notify: bool = False  # whether the guard sends notifications
     compatibility: Compatibility = field(default_factory=Compatibility)
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
     endpoint: ProxySpec | None = None  # on one machine its services are sidecars; over hosts, the engine's
-    pages: PagesSpec | None = None  # of the application, which a drill asks for
+    pages: PagesSpec | None = None  # the application's pages that a drill requests
     hosts: HostsSpec = NO_HOSTS
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
 
     def host_of(self, service: str) -> str:
-        """The host of a service: a node has its own, the sidecars have one together, others are named after it."""
+        """The host of a service. A node names its host, sidecars share one, other services have it in their name."""
         hosts = {node.name: node.host for node in self.nodes}
         if self.hosts and (found := self.sidecars.get(service)):
             if found.everywhere or (found.settles and found.host):
@@ -136,9 +135,9 @@ class ClusterSpec:
 
     @property
     def voters(self) -> tuple[str, ...]:
-        """The services that are members of etcd, those beside nodes first; none on one machine."""
-        beside = {node.host for node in self.nodes}
-        names = sorted(self.hosts.voters, key=lambda name: name not in beside)
+        """The etcd member services, those on hosts with a node first; none on one machine."""
+        node_hosts = {node.host for node in self.nodes}
+        names = sorted(self.hosts.voters, key=lambda name: name not in node_hosts)
         return tuple(f"{VOTER}{name}" for name in names)
 
     @property
@@ -227,7 +226,7 @@ class ClusterSpec:
         )
         if spec.sync_strict and spec.durability is not Durability.SYNC:
             raise SpecError("cluster.sync_strict", 'only with durability = "sync"; set that, or remove this key')
-        _check_tellers(spec)
+        _check_notifier(spec)
         _check_names(spec, document)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
         if spec.zero_loss:
@@ -255,10 +254,10 @@ def _nodes(top: Table, places: HostsSpec) -> tuple[NodeSpec, ...]:
             table.shaped("volume", _VOLUME, "the name of a volume, or an absolute path"),
             table.choice("host", hosts, hosts[0] if len(hosts) == 1 else None) if hosts else None,
         )
-        if (twin := next((i for i, n in enumerate(nodes) if n.name == node.name), None)) is not None:
-            raise SpecError(table.key("name"), f"'{node.name}' is already the name of nodes[{twin}]")
-        if twin_node := next((n for n in nodes if (n.port, n.host) == (node.port, node.host)), None):
-            raise SpecError(table.key("port"), f"{node.port} is already the port of node '{twin_node.name}'")
+        if (duplicate := next((i for i, n in enumerate(nodes) if n.name == node.name), None)) is not None:
+            raise SpecError(table.key("name"), f"'{node.name}' is already the name of nodes[{duplicate}]")
+        if same_port := next((n for n in nodes if (n.port, n.host) == (node.port, node.host)), None):
+            raise SpecError(table.key("port"), f"{node.port} is already the port of node '{same_port.name}'")
         if node.volume and (other := next((n.name for n in nodes if n.volume == node.volume), None)):
             raise SpecError(table.key("volume"), f"{node.volume} is already the volume of node '{other}'")
         table.close()
@@ -273,11 +272,11 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: 
         table = kind.table or kind.name
         given = table in top.values
         if runtime in kind.runtimes:
-            made = kind.from_table(top.table(table, required=False), given=given)
-            if made and places and kind.everywhere:
-                found |= {f"{kind.name}-{host.name}": made.on(host.name) for host in places.machines}
-            elif made:
-                found[kind.name] = made
+            parsed = kind.from_table(top.table(table, required=False), given=given)
+            if parsed and places and kind.everywhere:
+                found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in places.machines}
+            elif parsed:
+                found[kind.name] = parsed
         elif given and table not in {PAGES, ENDPOINT}:
             raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
     return found
@@ -290,20 +289,21 @@ def _endpoint(top: Table, runtime: str) -> ProxySpec | None:
 
 
 def _check_engine(engine: str, runtime: str) -> None:
-    """Check that the engine can run there: over hosts a majority decides, on one machine its owner."""
+    """Check that the engine fits the runtime: Patroni needs several hosts, the guard needs one machine."""
     if (engine == "patroni") == DEPLOYMENTS[runtime].has_guard:
         wanted = '"hosts"' if engine == "patroni" else '"compose" or "local"'
         raise SpecError("cluster.engine", f"{engine!r} needs runtime = {wanted}, not {runtime!r}")
 
 
-def _check_tellers(spec: ClusterSpec) -> None:
-    """Check that somebody watches: a guard, or on each host its watcher."""
+def _check_notifier(spec: ClusterSpec) -> None:
+    """[notify] and [monitoring] need the guard or the watcher."""
     if spec.hosts and spec.notify:
         raise SpecError("notify", "over several hosts [monitoring] sends the messages; write that instead")
     watches, key = (spec.hosts.watch, "patroni.watch") if spec.hosts else (spec.guard.enabled, "guard.enabled")
+    watcher = "watcher" if spec.hosts else "guard"
     for table, given in (("notify", spec.notify), ("monitoring", "monitoring" in spec.sidecars)):
         if given and not watches:
-            raise SpecError(table, f"nobody would notice anything: remove it, or set {key} = true")
+            raise SpecError(table, f"[{table}] needs the {watcher}: set {key} = true, or remove the table")
 
 
 def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:

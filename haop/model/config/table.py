@@ -8,7 +8,7 @@ from typing import Any
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|min|mo|m|h|d)")
 _SIZE = re.compile(r"(\d{1,9})(kB|MB|GB)")
 _SIZES = {"kB": 2**10, "MB": 2**20, "GB": 2**30}
-# A month is a long one, so that what is kept for some months never goes early.
+# A month has 31 days, so that a retention in months never expires early.
 _UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "mo": 31 * 86400.0}
 
 
@@ -38,7 +38,7 @@ def parse_duration(text: str) -> float:
 def minutes_or_months(text: str) -> str | None:
     """The number of a duration with the unit `m`; None for any other text.
 
-    That unit is minutes, but for the age at which data is deleted, many mean months by it.
+    That unit is minutes, but for the age at which data is deleted, users often mean months.
 
     >>> minutes_or_months("6m"), minutes_or_months("6min"), minutes_or_months("6mo")
     ('6', None, None)

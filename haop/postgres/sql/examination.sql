@@ -20,11 +20,11 @@ SELECT
             FROM pg_roles AS granted
             WHERE (granted.rolsuper OR granted.rolname IN (
                 'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'))
-            AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS power) AS may
+            AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS power) AS privilege
         WHERE rolcanlogin AND power IS NOT NULL) AS powers,
     (SELECT jsonb_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database) AS databases,
     (SELECT coalesce(array_agg(path ORDER BY path), '{}')
         FROM unnest(ARRAY['.clone', '.clone.hba']) AS suffix,
-        LATERAL (SELECT current_setting('data_directory') || suffix AS path) AS beside
+        LATERAL (SELECT current_setting('data_directory') || suffix AS path) AS sibling
         WHERE (pg_stat_file(path, true)).modification IS NOT NULL) AS leftovers,
     extract(epoch FROM clock_timestamp())::float8 AS clock
