@@ -66,7 +66,7 @@ def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
         if not begun.released:
             if begun.moved:
                 _move_primary_to_adopted_node(cluster, progress)
-            down.down(cluster, progress, volumes=False, say=lambda _: None)
+            down.down(cluster, progress, volumes=False, report=lambda _: None)
             begun = begun.save(root, released=True)
         with progress.step(f"move the data back in {begun.taken.volume}"):
             slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]

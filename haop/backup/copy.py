@@ -78,7 +78,7 @@ def _new_project(source: Cluster, folder: Path, wishes: InitOptions) -> Iterator
         yield cluster
     except BaseException:
         with suppress(HaopError):
-            down.down(cluster, UNSEEN, volumes=True, say=lambda _: None)
+            down.down(cluster, UNSEEN, volumes=True, report=lambda _: None)
         shutil.rmtree(folder, ignore_errors=True)
         if existed:
             folder.mkdir(exist_ok=True)

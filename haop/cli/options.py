@@ -1,4 +1,4 @@
-"""What commands share: options, opening the project, confirmations, and the repair after an interrupted command."""
+"""Shared by the commands: options, opening the project, confirmations, and repair after an interruption."""
 
 import os
 import sys

@@ -119,9 +119,9 @@ class Cluster:
     def _common(self) -> Mapping[str, str]:
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-        return rendering.stack(self.project.spec, self.places(), self.runtime.networks)
+        return rendering.stack(self.project.spec, self.peer_addresses(), self.runtime.networks)
 
-    def places(self) -> Mapping[str, Endpoint]:
+    def peer_addresses(self) -> Mapping[str, Endpoint]:
         """The address at which other nodes reach each node, and the source cluster of a move."""
         return self.engine.places()
 

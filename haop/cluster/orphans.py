@@ -37,7 +37,7 @@ def find(cluster: Cluster) -> Sequence[str]:
 
 
 def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
-    """What removing these orphans would delete, a line for each."""
+    """A line for each orphan, with the data that its removal deletes."""
     return tuple(f"remove {name}, which is not in haop.toml: {_deleted(cluster, name)}" for name in names)
 
 

@@ -13,7 +13,7 @@ from haop.project.audit import audited
 from haop.system.progress import Progress
 
 
-def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[str], None]) -> tuple[str, ...]:
+def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callable[[str], None]) -> tuple[str, ...]:
     """Stop all services; with `volumes`, also delete the data. Returns the services that were stopped.
 
     The primary stops before the standbys, so that they receive all its WAL, the shutdown checkpoint included.
@@ -41,7 +41,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
     if stop_features(cluster) or order:
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
-        runtime.down(volumes=False, say=say)
+        runtime.down(volumes=False, say=report)
         return ()
     with audited(cluster.project, "down --volumes" if volumes else "down") as outcome:
         outcome.detail = f"stopped {', '.join(order)}" if order else "nothing was running"
@@ -55,7 +55,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, say: Callable[[
             with progress.step("delete the data" if volumes else "remove the containers") as set_detail:
                 for name in orphans if volumes else ():
                     runtime.remove(name)
-                runtime.down(volumes=volumes, say=say if volumes else set_detail)
+                runtime.down(volumes=volumes, say=report if volumes else set_detail)
         if volumes:
             moved.leave(cluster.project, None)
             moved.arrive(cluster.project, None)

@@ -276,7 +276,7 @@ def _checkpoint(cluster: Cluster, primary: str) -> Lsn:
 
 
 def _check_target(new: Cluster, endpoint: Endpoint) -> None:
-    """Refuse what would end with two primaries, or with none."""
+    """Refuse a move that would leave two primaries, or none."""
     root = new.project.root
     if new.engine.observe().primary:
         raise Refused(f"{root} is a running cluster with data of its own", hint="name another folder")

@@ -46,7 +46,7 @@ def test_salvage_list_shows_the_oldest_first(shop: Project, haop: Haop) -> None:
 
 def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Project, haop: Haop) -> None:
     def names() -> list[str]:
-        return [kept.name for kept in salvage.listed(shop)]
+        return [kept.name for kept in salvage.list_folders(shop)]
 
     before = names()
     for refused in (

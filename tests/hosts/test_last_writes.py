@@ -51,7 +51,7 @@ def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
     """The last primary does not start, so the standby is promoted."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     with Writer(shop, []) as writer:
-        stopped = down(shop, UNSEEN, volumes=False, say=print)
+        stopped = down(shop, UNSEEN, volumes=False, report=print)
     start = shop.runtime.start
     with monkeypatch.context() as late:
         late.setattr(shop.runtime, "start", lambda service: None if service.name == primary else start(service))

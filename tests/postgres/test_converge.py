@@ -296,7 +296,7 @@ def _killed(*_: object) -> None:
 
 def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
     old = logins(shop)
-    down(shop.cluster, Quiet(), volumes=False, say=print)
+    down(shop.cluster, Quiet(), volumes=False, report=print)
     rotate_passwords(shop)
     assert shop.up(consent_not_expected).health is Health.HEALTHY, "every node starts with them"
     standby = support.standby_of(shop.cluster)

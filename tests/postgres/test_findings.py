@@ -261,7 +261,7 @@ def test_different_minor_versions_are_reported(folder: Path, monkeypatch: pytest
         assert "db2 18.4" in found.message
         assert "same minor version" in hint(found)
         monkeypatch.delenv("LD_LIBRARY_PATH")
-        down(shop, Quiet(), volumes=False, say=print)
+        down(shop, Quiet(), volumes=False, report=print)
         assert up(shop, Quiet()).health is Health.HEALTHY
 
 

@@ -84,7 +84,7 @@ def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
         support.sql(cluster, primary, "CREATE TABLE kept AS SELECT 42 AS answer")
-        assert down(cluster, Quiet(), volumes=False, say=print) == (primary, standby)
+        assert down(cluster, Quiet(), volumes=False, report=print) == (primary, standby)
         assert states(cluster) == {State.STOPPED}
         assert not support.processes_in(folder)
         up(cluster, Quiet())
@@ -122,7 +122,7 @@ def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runti
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE gone AS SELECT 42 AS answer")
         said: list[str] = []
-        down(cluster, Quiet(), volumes=True, say=said.append)
+        down(cluster, Quiet(), volumes=True, report=said.append)
         assert states(cluster) == {State.ABSENT}
         for node in ("db1", "db2"):
             assert any(node in line for line in said), "each folder or volume that is deleted is named"
@@ -140,7 +140,7 @@ def test_down_with_volumes_frees_shared_memory_of_killed_servers(folder: Path) -
         assert keys <= shared_memory(), "SIGKILL leaves it"
         up(cluster, Quiet())
         support.by_hand(cluster, "db2", 'kill -9 "$(head -n 1 "$PGDATA/postmaster.pid")"')
-        down(cluster, Quiet(), volumes=True, say=print)
+        down(cluster, Quiet(), volumes=True, report=print)
         assert not keys & shared_memory()
 
 

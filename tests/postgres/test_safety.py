@@ -145,7 +145,7 @@ def test_stale_intent_record_does_not_block_up(shop: Cluster) -> None:
     intent.begin(shop.project, "drill failover kill", old)
     shop.runtime.kill(old)
     new = failover.execute(shop, failover.plan(shop, None).node, ignore_event).node
-    down(shop, Quiet(), volumes=False, say=print)
+    down(shop, Quiet(), volumes=False, report=print)
     assert up(shop, Quiet()).health is Health.HEALTHY
     assert support.primary_of(shop) == new
 

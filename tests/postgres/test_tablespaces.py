@@ -101,7 +101,7 @@ def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cl
     containers = support.containers(shop).stack.containers
     before = {node.name: containers.id(node.name) for node in shop.project.spec.nodes}
     with pytest.raises(Refused, match=r"tablespace wide of .* is at /srv/space"):
-        down(shop, Quiet(), volumes=False, say=lambda _: None)
+        down(shop, Quiet(), volumes=False, report=lambda _: None)
     assert support.primary_of(shop) == primary, "nothing was stopped"
     standby = support.standby_of(shop)
     config = shop.project.root / "haop.toml"

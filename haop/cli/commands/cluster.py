@@ -167,7 +167,9 @@ def down(
         if backups := [str(each.wal.parent) for each in cluster.project.spec.sidecars.values() if each.wal]:
             exception += f"{' and' if exception else ', except'} the backups in {backups[0]}"
         confirm(f"Delete all data of cluster '{cluster.project.spec.name}'{exception}?", assume=yes)
-    stopped = operation(cluster, Steps(), volumes=volumes, say=lambda path: ERR.print(f"deleting {path}", style="dim"))
+    stopped = operation(
+        cluster, Steps(), volumes=volumes, report=lambda path: ERR.print(f"deleting {path}", style="dim")
+    )
     deleted = f"deleted all data of {cluster.project.spec.name}" if volumes else "nothing was running"
     OUT.print(f"stopped {', '.join(stopped)}" if stopped else deleted)
     if volumes and kept:

@@ -238,7 +238,7 @@ def _confirm_failover(plan: "Promotion", question: str, *, assume: bool) -> None
 
 
 def _next_steps(plan: "Promotion") -> list[str]:
-    """What was salvaged, and the command that makes each fenced node a standby."""
+    """The result of the salvage, and the command that makes each fenced node a standby."""
     damaged = {each.node for each in plan.salvaged if each.damaged}
     commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
     return [*plan.told] + [f"make {node} a standby: haop {command} {node}" for node, command in commands.items()]
