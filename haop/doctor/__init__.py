@@ -1,1 +1,1 @@
-"""`haop doctor`: gathers facts, judges them by pure checks, and repairs only what is safe."""
+"""`haop doctor`: gathers facts, runs pure checks on them, and applies only safe fixes. Begin in `examination.py`."""

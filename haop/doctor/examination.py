@@ -1,4 +1,4 @@
-"""The examination: every check of the registry, run on the same facts."""
+"""Runs every registered check on the same facts, and applies the fixes."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -43,11 +43,9 @@ class Examination:
         return None if isinstance(self.facts.assessment, Gap) else self.facts.assessment.health
 
     def count(self, severity: Severity) -> int:
-        """The number of findings of that severity."""
         return sum(finding.severity is severity for finding in self.findings)
 
     def ended(self, outcome: Outcome) -> tuple[Diagnosis, ...]:
-        """The checks with that outcome."""
         return tuple(diagnosis for diagnosis in self.diagnoses if diagnosis.outcome is outcome)
 
 
@@ -70,7 +68,7 @@ def judge(facts: Facts) -> Examination:
 
 @dataclass(frozen=True, slots=True)
 class Treated:
-    """A fix, and how it ended: "done", "declined", or why it failed."""
+    """A fix and its outcome: "done", "declined", or why it failed."""
 
     fix: Fix
     outcome: str

@@ -1,4 +1,4 @@
-"""The facts that the checks judge. What could not be examined is a `Gap`, with the reason."""
+"""The input of the checks. A fact that could not be gathered is a `Gap`, with the reason."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -21,7 +21,7 @@ class StackSeen:
 
     stale: tuple[str, ...] = ()  # files that differ, unedited
     edited: tuple[str, ...] = ()  # files that differ and were edited by hand
-    unprovided: bool = False  # files in `.haop` that it mounts are missing
+    unprovided: bool = False  # files in `.haop` that the stack mounts are missing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,7 @@ class ProjectSeen:
     env_mode: int | None  # None: there is no `.env`
     exposed: tuple[tuple[str, int], ...]  # secret files and their folders that others can read
     writable: tuple[tuple[str, int], ...] = ()  # files that decide what runs, and their folders, writable by others
-    links: tuple[tuple[str, str], ...] = ()  # symbolic links beside the nodes' data, with their targets
+    links: tuple[tuple[str, str], ...] = ()  # symbolic links in the nodes' folders, with their targets
     leaks: tuple[str, ...] | Gap  # files meant to be committed that hold a password
     stack: StackSeen | Gap
     git: GitSeen | Gap
@@ -64,9 +64,9 @@ class Facts:
     voters: Mapping[str, VoterSeen | Gap] = field(default_factory=dict)  # each host with a member of etcd
     patroni: Mapping[str, Any] | Gap = field(default_factory=dict)  # Patroni's settings in etcd
     outlooks: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
-    firewall: tuple[Rules, ...] = ()  # that the hosts need
-    certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: when it ends
-    pooler: str | Gap = ""  # the version of its package; "" without one
+    firewall: tuple[Rules, ...] = ()  # the nftables rules that the hosts need
+    certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: its expiry
+    pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
 
     @property

@@ -5,9 +5,9 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 
 from haop.cluster import Cluster
-from haop.doctor.checks.containers import fenced_and_restarted
+from haop.doctor.checks.containers import is_fenced_but_restartable
 from haop.doctor.checks.servers import unknown_slots
-from haop.doctor.checks.static import narrowed
+from haop.doctor.checks.static import owner_only
 from haop.doctor.facts import Facts
 from haop.etcd import client
 from haop.model.diagnosis import ContainerSeen, Gap
@@ -24,7 +24,7 @@ class Fix:
     """One step, which repairs the findings of one code."""
 
     code: str
-    title: str  # what it does: "chmod 600 .env"
+    title: str  # for example "chmod 600 .env"
     apply: Callable[[], None]
     node: str | None = None
     question: str | None = None  # asked first if the step cannot be undone
@@ -58,11 +58,11 @@ def _file_modes(project: Project, facts: Facts) -> Iterator[Fix]:
     readable += [("secrets-readable", path, mode) for path, mode in facts.project.exposed]
     for code, path, mode in readable:
         assert mode is not None
-        yield Fix(code, f"chmod {narrowed(mode):o} {path}", _chmod(project, path, narrowed(mode)))
+        yield Fix(code, f"chmod {owner_only(mode):o} {path}", _chmod(project, path, owner_only(mode)))
 
 
 def _chmod(project: Project, path: str, mode: int) -> Callable[[], None]:
-    """Change a mode; in the nodes' folders as the servers' user, who could replace the file by a link."""
+    """Change a mode. In the nodes' folders, act as the servers' user, who could replace the file with a symlink."""
 
     def change() -> None:
         is_node_file = path.startswith(f"{STATE}/local/")
@@ -110,7 +110,7 @@ def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:
 
 def _cluster(project: Project, facts: Facts) -> Iterator[Fix]:
     for name, container in facts.containers.items():
-        if isinstance(container, ContainerSeen) and fenced_and_restarted(container):
+        if isinstance(container, ContainerSeen) and is_fenced_but_restartable(container):
             yield Fix(
                 "fenced-restarts", f"set restart policy of {name} to no", _disable_restart(project, name), node=name
             )

@@ -1,4 +1,4 @@
-"""Gathers the facts for the checks. Nothing here fails: what cannot be examined becomes a `Gap`."""
+"""Gathers the facts for the checks. Nothing here raises: a fact that cannot be gathered becomes a `Gap`."""
 
 import os
 import sys
@@ -27,7 +27,7 @@ from haop.runtimes.local import preflight
 
 T = TypeVar("T")
 
-Places: TypeAlias = dict[str, PlaceSeen | Gap]
+DiskResults: TypeAlias = dict[str, PlaceSeen | Gap]
 ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]
 
 
@@ -45,7 +45,7 @@ def gather(project: Project) -> Facts:
         stale = {node.name: _has_primary_data(cluster, node) for node in assessment.status.nodes if _is_stopped(node)}
     secrets = cluster if isinstance(cluster, Gap) else cluster.secrets
     places, containers = _examine_containers(project, cluster, assessment)
-    outlooks, ends = gather_hosts.outlooks(cluster), _certificates(cluster)
+    outlooks, expiries = gather_hosts.outlooks(cluster), _certificates(cluster)
     return Facts(
         spec=project.spec,
         project=gather_project.examine(project, cluster, secrets, refusal=_refusal(cluster)),
@@ -60,14 +60,14 @@ def gather(project: Project) -> Facts:
         patroni=gather_hosts.patroni(cluster),
         outlooks=_with_one_reason(outlooks, servers),
         firewall=gather_hosts.firewall_rules(cluster),
-        certificates=_with_one_reason(ends, servers),
+        certificates=_with_one_reason(expiries, servers),
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
     )
 
 
 def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerSeen | Gap]) -> Mapping[str, T | Gap]:
-    """The same; what is missing because a node is down has the reason that its server has."""
+    """`found`, with the gaps of each unreachable node replaced by its server's gap, so that one reason is reported."""
     down = {name: server for name, server in servers.items() if isinstance(server, Gap)}
     return {name: down.get(name, it) if isinstance(it, Gap) else it for name, it in found.items()}
 
@@ -84,9 +84,9 @@ def _attempt(read: Callable[[], T]) -> T | Gap:
         return Gap(problem.message if isinstance(problem, HaopError) else str(problem))
 
 
-def _in_parallel(nodes: tuple[NodeStatus, ...], ask: Callable[[NodeStatus], T]) -> dict[str, T]:
+def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]) -> dict[str, T]:
     with ThreadPoolExecutor(max_workers=len(nodes), thread_name_prefix="doctor") as pool:
-        return dict(zip([node.name for node in nodes], pool.map(ask, nodes), strict=True))
+        return dict(zip([node.name for node in nodes], pool.map(fetch, nodes), strict=True))
 
 
 def _server(cluster: Cluster, node: NodeStatus) -> ServerSeen | Gap:
@@ -101,7 +101,7 @@ def _is_stopped(node: NodeStatus) -> bool:
 
 
 def _has_primary_data(cluster: Cluster, node: NodeStatus) -> bool | Gap:
-    if not is_examinable(cluster, node.name):
+    if not _is_examinable(cluster, node.name):
         return Gap(f"{node.name} has no container: its volume cannot be examined")
     answer = _attempt(lambda: cluster.engine.role_on_disk(node.name) is Role.PRIMARY)
     return Gap(f"{node.name}: {answer.why}") if isinstance(answer, Gap) else answer
@@ -123,10 +123,10 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
 
 
 def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
-    """Examine the machine that the servers run on: Docker's, with containers."""
+    """Examine the machine that the servers run on; with containers, the Docker host."""
     memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
     if project.spec.hosts:
-        problems = tuple(_problems(_check_compose))  # the engines are on the hosts
+        problems = tuple(_problems(_check_compose))  # the Docker daemons are on the hosts
     elif project.spec.deployment.in_containers:
         problems = tuple(_problems(_check_docker, _check_compose))
         if not problems and not isinstance(cluster, Gap):
@@ -176,7 +176,7 @@ def _missing_programs(project: Project) -> Iterator[tuple[str, str]]:
 
 def _examine_containers(
     project: Project, cluster: Cluster | Gap, assessment: Assessment | Gap
-) -> tuple[Places, ContainerResults]:
+) -> tuple[DiskResults, ContainerResults]:
     """Each node's disk, and each service's container."""
     nodes = [node.name for node in project.spec.nodes]
     own = (name for name in project.spec.sidecars if name not in project.spec.guests)
@@ -191,11 +191,11 @@ def _examine_containers(
     hashes = {} if project.spec.hosts else _hashes(cluster)
     with ThreadPoolExecutor(max_workers=len(services), thread_name_prefix="doctor") as pool:
         results = dict(zip(services, pool.map(lambda s: _container(cluster, s, hashes), services), strict=True))
-        places = dict(zip(nodes, pool.map(lambda n: _place(cluster, n, results[n]), nodes), strict=True))
+        places = dict(zip(nodes, pool.map(lambda n: _disk(cluster, n, results[n]), nodes), strict=True))
     return places, results
 
 
-def is_examinable(cluster: Cluster, node: str) -> bool:
+def _is_examinable(cluster: Cluster, node: str) -> bool:
     """Whether a stopped node's data can be examined without creating a container."""
     return cluster.project.spec.runtime != "compose" or cluster.runtime.containers(node).inspect(node) is not None
 
@@ -215,7 +215,7 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
     return container or Gap(f"{service} has no container")
 
 
-def _place(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> PlaceSeen | Gap:
+def _disk(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> PlaceSeen | Gap:
     if isinstance(container, Gap):
         return container
     if not container.running:

@@ -1,4 +1,4 @@
-"""Examines what a cluster over several hosts has beside its servers: etcd, Patroni's settings, the network."""
+"""Gathers the facts of a cluster over several hosts: etcd, Patroni's settings, the network, firewall rules."""
 
 import ipaddress
 from collections import defaultdict
@@ -19,26 +19,102 @@ from haop.model.service import Endpoint, State
 from haop.runtimes.hosts import ssh as reach
 from haop.runtimes.hosts.runtime import HostsRuntime
 
-_EVERYBODY = ("0.0.0.0/0", "::/0")
-
+_ANY_NETWORK = ("0.0.0.0/0", "::/0")
 _SSH = 22
-
-
-# The firewall rules of a cluster over several hosts, for nftables. Pure.
-#
-# They are a table of their own, which closes only the cluster's ports: ssh and all other rules stay as they are.
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """A command for root, and the hosts that need it."""
+    """An nftables script for root, and the hosts that need it."""
 
     hosts: tuple[str, ...]
     script: str
 
 
+def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
+    """Each member of etcd, by its host; none without etcd."""
+    if isinstance(cluster, Gap):
+        return {"": cluster}
+    if not (hosts_spec := cluster.project.spec.hosts):
+        return {}
+
+    def examine_member(name: str) -> VoterSeen | Gap:
+        try:
+            return client.examine(Endpoint(hosts_spec.host(name).address, hosts_spec.etcd_port), cluster.project.tls)
+        except HaopError as problem:
+            return Gap(f"etcd on {name}: {problem.message}")
+
+    with ThreadPoolExecutor(len(hosts_spec.voters), thread_name_prefix="doctor") as pool:
+        return dict(zip(hosts_spec.voters, pool.map(examine_member, hosts_spec.voters), strict=True))
+
+
+def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
+    """Patroni's settings in etcd, as the first Patroni that answers reads them; empty without Patroni."""
+    if isinstance(cluster, Gap):
+        return cluster
+    if not (hosts_spec := cluster.project.spec.hosts):
+        return {}
+    reasons = []
+    for node in cluster.project.spec.nodes:
+        address = hosts_spec.host(cluster.project.spec.host_of(node.name)).address
+        try:
+            answer = https.ask(Endpoint(address, https.port_of(node)), cluster.project.tls, "/config")
+        except HaopError as problem:
+            reasons.append(problem.message)
+        else:
+            if isinstance(answer.body, dict) and answer.body:
+                return answer.body
+            reasons.append(f"{node.name}: {answer.body}")
+    return Gap(f"Patroni's settings: {'; '.join(reasons)}")
+
+
+def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
+    """The rules for the hosts; none while the address of a host or of the operators is unknown."""
+    if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
+        return ()
+    spec = cluster.project.spec
+    try:
+        ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.hosts.machines}
+        admitted = cluster.runtime.admitted()
+    except HaopError:
+        return ()
+    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.hosts.machines)
+    return nftables_rules(spec, admitted, ssh) if known else ()
+
+
+def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
+    """Per node, from its container: the reachability of the other hosts' running services, and its image."""
+    if isinstance(cluster, Gap):
+        return {"": cluster}
+    if not (hosts_spec := cluster.project.spec.hosts):
+        return {}
+    from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
+
+    spec, runtime = cluster.project.spec, cluster.runtime
+
+    def probe(node: str) -> OutlookSeen | Gap:
+        try:
+            others = {
+                f"{name}:{port}": (host.address, port)
+                for host in hosts_spec.machines
+                if host.name != spec.host_of(node)
+                for name, ports in ports_on(host, hosts_spec, spec.nodes).items()
+                if runtime.state(name).state is State.RUNNING
+                for port in ports
+            }
+            return examination.outlook(cluster.runtime.containers(node), node, others)
+        except HaopError as problem:
+            return Gap(f"{node}: {problem.message}")
+
+    names = [node.name for node in spec.nodes]
+    with ThreadPoolExecutor(len(names), thread_name_prefix="doctor") as pool:
+        return dict(zip(names, pool.map(probe, names), strict=True))
+
+
 def nftables_rules(spec: ClusterSpec, admitted: Admitted, ssh: Mapping[str, int]) -> tuple[Rules, ...]:
-    """For each host that others can reach; hosts with the same ports share theirs.
+    """The firewall rules for each host that is not on loopback; hosts with the same ports share a script. Pure.
+
+    The rules are a separate table that closes only the cluster's ports: ssh and all other rules stay as they are.
 
     Args:
         spec: the cluster.
@@ -55,17 +131,17 @@ def nftables_rules(spec: ClusterSpec, admitted: Admitted, ssh: Mapping[str, int]
 
 
 def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: int) -> str:
-    places = spec.hosts
-    own = {port for ports in ports_on(host, places, spec.nodes).values() for port in ports}
+    hosts_spec = spec.hosts
+    own = {port for ports in ports_on(host, hosts_spec, spec.nodes).values() for port in ports}
     servers = {node.port for node in spec.nodes if node.host == host.name}
-    endpoint = places.endpoint if places.endpoint and places.endpoint.listen == EVERY_ADDRESS else None
+    endpoint = hosts_spec.endpoint if hosts_spec.endpoint and hosts_spec.endpoint.listen == EVERY_ADDRESS else None
     public = set(endpoint.ports if endpoint else ())
     lines = [
         'iifname "lo" accept',
         f'tcp dport {ssh} accept comment "ssh"',
-        *_opened(own, members, "hosts and operators"),
-        *_opened(servers, _EVERYBODY if places.allow is None else places.allow, "clients"),
-        *_opened(public, endpoint.allow if endpoint else (), "clients of the endpoint"),
+        *_accept_rules(own, members, "hosts and operators"),
+        *_accept_rules(servers, _ANY_NETWORK if hosts_spec.allow is None else hosts_spec.allow, "clients"),
+        *_accept_rules(public, endpoint.allow if endpoint else (), "clients of the endpoint"),
         *(
             f'iifname "{bridge}" tcp dport {_set(servers)} accept comment "containers"'
             for bridge in ("docker0", "br-*")
@@ -90,95 +166,15 @@ def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: in
     )
 
 
-def _opened(ports: Collection[int], networks: Collection[str], comment: str) -> Iterator[str]:
-    """A rule for each family of addresses; nftables refuses networks that overlap."""
+def _accept_rules(ports: Collection[int], networks: Collection[str], comment: str) -> Iterator[str]:
+    """An accept rule per address family. Networks are collapsed, because nftables refuses overlapping ones."""
     found = [ipaddress.ip_network(each) for each in networks]
-    old = ipaddress.collapse_addresses(each for each in found if isinstance(each, ipaddress.IPv4Network))
-    new = ipaddress.collapse_addresses(each for each in found if isinstance(each, ipaddress.IPv6Network))
-    for family, sources in (("ip", ", ".join(map(str, old))), ("ip6", ", ".join(map(str, new)))):
+    ipv4 = ipaddress.collapse_addresses(each for each in found if isinstance(each, ipaddress.IPv4Network))
+    ipv6 = ipaddress.collapse_addresses(each for each in found if isinstance(each, ipaddress.IPv6Network))
+    for family, sources in (("ip", ", ".join(map(str, ipv4))), ("ip6", ", ".join(map(str, ipv6)))):
         if ports and sources:
             yield f'tcp dport {_set(ports)} {family} saddr {{ {sources} }} accept comment "{comment}"'
 
 
 def _set(ports: Collection[int]) -> str:
     return f"{{ {', '.join(map(str, sorted(ports)))} }}"
-
-
-def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
-    """Each member of etcd, by its host; none without etcd."""
-    if isinstance(cluster, Gap):
-        return {"": cluster}
-    if not (places := cluster.project.spec.hosts):
-        return {}
-
-    def ask(name: str) -> VoterSeen | Gap:
-        try:
-            return client.examine(Endpoint(places.host(name).address, places.etcd_port), cluster.project.tls)
-        except HaopError as problem:
-            return Gap(f"etcd on {name}: {problem.message}")
-
-    with ThreadPoolExecutor(len(places.voters), thread_name_prefix="doctor") as pool:
-        return dict(zip(places.voters, pool.map(ask, places.voters), strict=True))
-
-
-def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
-    """Patroni's settings in etcd, as the first Patroni that answers reads them; empty without Patroni."""
-    if isinstance(cluster, Gap):
-        return cluster
-    if not (places := cluster.project.spec.hosts):
-        return {}
-    reasons = []
-    for node in cluster.project.spec.nodes:
-        address = places.host(cluster.project.spec.host_of(node.name)).address
-        try:
-            answer = https.ask(Endpoint(address, https.port_of(node)), cluster.project.tls, "/config")
-        except HaopError as problem:
-            reasons.append(problem.message)
-        else:
-            if isinstance(answer.body, dict) and answer.body:
-                return answer.body
-            reasons.append(f"{node.name}: {answer.body}")
-    return Gap(f"Patroni's settings: {'; '.join(reasons)}")
-
-
-def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
-    """What the hosts need; nothing while the address of one, or those of the operators, are unknown."""
-    if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
-        return ()
-    spec = cluster.project.spec
-    try:
-        ssh = {host.name: reach.ssh_port(host) or _SSH for host in spec.hosts.machines}
-        admitted = cluster.runtime.admitted()
-    except HaopError:
-        return ()
-    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.hosts.machines)
-    return nftables_rules(spec, admitted, ssh) if known else ()
-
-
-def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
-    """What each node sees from its container: the running services of the other hosts, and its own image."""
-    if isinstance(cluster, Gap):
-        return {"": cluster}
-    if not (places := cluster.project.spec.hosts):
-        return {}
-    from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
-
-    spec, runtime = cluster.project.spec, cluster.runtime
-
-    def look(node: str) -> OutlookSeen | Gap:
-        try:
-            others = {
-                f"{name}:{port}": (host.address, port)
-                for host in places.machines
-                if host.name != spec.host_of(node)
-                for name, ports in ports_on(host, places, spec.nodes).items()
-                if runtime.state(name).state is State.RUNNING
-                for port in ports
-            }
-            return examination.outlook(cluster.runtime.containers(node), node, others)
-        except HaopError as problem:
-            return Gap(f"{node}: {problem.message}")
-
-    names = [node.name for node in spec.nodes]
-    with ThreadPoolExecutor(len(names), thread_name_prefix="doctor") as pool:
-        return dict(zip(names, pool.map(look, names), strict=True))

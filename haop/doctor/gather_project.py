@@ -1,4 +1,4 @@
-"""Examines the project's folder: modes of secret files, `stack/`, what git tracks."""
+"""Examines the project's folder: modes of secret files, `stack/`, files that git tracks."""
 
 import os
 import stat
@@ -91,7 +91,7 @@ def _exposed(project: Project, patterns: Iterable[str]) -> Iterator[tuple[str, i
 
 
 def _writable(project: Project) -> Iterator[tuple[str, int]]:
-    """A link has no mode of its own."""
+    """Files that decide what haop runs and that other users can write. Symlinks have no mode of their own."""
     decisive = (project.root, project.root / CONFIG, project.state, project.stack, *sorted(project.stack.rglob("*")))
     for path in decisive:
         with suppress(OSError):
@@ -139,7 +139,7 @@ def has_certificates(project: Project) -> bool:
 
 
 def _git(project: Project) -> GitSeen | Gap:
-    """Without a repository, nothing can be committed."""
+    """Secret files that git tracks or does not ignore; none without a repository."""
     try:
         if not project.repository:
             return GitSeen()

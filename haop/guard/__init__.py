@@ -1,1 +1,4 @@
-"""Automatic failover on one machine: watch, decide, fence, promote, bring back."""
+"""The guard: automatic failover on one machine. It probes, decides, fences, promotes and repairs.
+
+Begin in `loop.py`; `decide.py` has the rules.
+"""

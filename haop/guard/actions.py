@@ -1,4 +1,4 @@
-"""What the guard does. Each act is recorded with its evidence and times, and can be repeated after a guard died."""
+"""The guard's actions. Each is recorded with its evidence and timings, and can be repeated after a guard crash."""
 
 import logging
 import time
@@ -15,7 +15,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.guard.decide import FailOver
 from haop.guard.observations import Look, WalPosition
-from haop.guard.problems import Problems, described, expected
+from haop.guard.problems import Problems, describe_error, is_expected
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
@@ -24,27 +24,25 @@ from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
 _FAILOVER = f"guard {FailOver.what}"  # in the audit trail, and in the record of an open operation
-# After a change the synchronous standbys are checked each second for so long, then seldom.
-_UNSETTLED_SECONDS, _SELDOM_SECONDS = 30.0, 60.0
-_OFTEN_SECONDS = 0.5  # while commits may be blocked
-# A failed act is repeated within a minute, so its problem is shown until then.
-_FAILED_SECONDS = 90.0
-_UNRECORDED = 100
-_UNWATCHED = timedelta(minutes=1)
+# Synchronous standbys are checked every second for 30 s after a change, then once a minute.
+_UNSETTLED_SECONDS, _SLOW_CHECK_SECONDS = 30.0, 60.0
+_FAST_CHECK_SECONDS = 0.5  # while commits may be blocked
+# A failed action is retried within a minute, so its problem is shown until then.
+_FAILURE_SHOWN_SECONDS = 90.0
+_MAX_UNRECORDED = 100
+_LATE_START = timedelta(minutes=1)
 # Lost WAL cannot be repaired: it is shown for a day, and stays in the audit trail.
-_REMEMBERED_SECONDS = 86400.0
+_LOST_WAL_SHOWN_SECONDS = 86400.0
 
 
 class Acts:
-    """The acts of one guard."""
-
     def __init__(self, cluster: Cluster, problems: Problems) -> None:
         self._cluster = cluster
         self._problems = problems
-        self._unrecorded: deque[Callable[[], object]] = deque(maxlen=_UNRECORDED)  # events, while the disk is full
+        self._unrecorded: deque[Callable[[], object]] = deque(maxlen=_MAX_UNRECORDED)  # events, while the disk is full
         assert cluster.engine.keeper, "no guard for an engine that promotes by itself"
         self._keeper: Keeper = cluster.engine.keeper
-        self._sync_check = ("", -_SELDOM_SECONDS, 0.0)  # the primary's sync state, the last check, the last change
+        self._sync_check = ("", -_SLOW_CHECK_SECONDS, 0.0)  # the primary's sync state, the last check, the last change
 
     def prepare(self) -> None:
         """Reserve disk space for the records of a failover: the disk may be full then."""
@@ -53,21 +51,21 @@ class Acts:
             self._attempt("disk space for records", reserve)
 
     def report_late_start(self) -> None:
-        """Record, for whom `[notify]` tells, that no guard has watched for a while: after a reboot, say."""
+        """Record an event for `[notify]` if no guard was running for a while, for example after a reboot."""
         project, now = self._cluster.project, SYSTEM_CLOCK.now()
-        with suppress(KeyError, TypeError, ValueError):  # this is the first one
+        with suppress(KeyError, TypeError, ValueError):  # no guard has run before
             last = datetime.fromisoformat(process.last_status(project)["at"])
-            if project.spec.notify and now - last > _UNWATCHED:
+            if project.spec.notify and now - last > _LATE_START:
                 detail = f"no guard has watched for {elapsed(last, now)}"
                 self._record("guard late start", "done", None, detail, time.monotonic())
 
     def look(self, name: str, *, silent: bool, primary: WalPosition | None) -> Look:
-        """What the runtime reports about a node; if the node runs and does not answer, also what its files say.
+        """The runtime's state of a node; also the state of its files if the node runs but does not answer.
 
         Args:
-            name: of the node.
+            name: the node's name.
             silent: whether its server does not answer.
-            primary: the WAL position of the primary, if that answers.
+            primary: the primary's WAL position, if the primary answers.
         """
         at, service = time.monotonic(), self._cluster.runtime.state(name)
         written = (primary.node, primary.timeline, primary.lsn) if primary else None
@@ -85,66 +83,66 @@ class Acts:
             files.lacks,
         )
 
-    def fail_over(self, decision: FailOver, silent: frozenset[str], known: Callable[[], str]) -> str:
+    def fail_over(self, decision: FailOver, silent: frozenset[str], latest_reason: Callable[[], str]) -> str:
         """Fence, salvage, promote. Returns the new primary.
 
         Args:
-            decision: what to do, and why.
+            decision: the failed primary and the reason.
             silent: nodes that are known not to answer.
-            known: why the primary has failed, as far as the runtime has told it by then.
+            latest_reason: returns the most recent failure reason that the runtime has reported.
 
         Raises:
             HaopError: no standby was promoted.
         """
-        project, begun = self._cluster.project, time.monotonic()
-        mine = intent.read(project) is None
-        if mine:  # for whoever completes this if the guard is killed; the fence markers tell most of it
+        project, started_at = self._cluster.project, time.monotonic()
+        owns_intent = intent.read(project) is None
+        if owns_intent:  # lets the next guard or command finish the failover; the fence markers hold most of the state
             self._attempt(
                 "record of the failover", partial(intent.begin, project, _FAILOVER, decision.old or "unknown")
             )
-        phases: list[dict[str, Any]] = [{"at": begun, "event": "failure detected", "node": decision.old}]
+        phases: list[dict[str, Any]] = [{"at": started_at, "event": "failure detected", "node": decision.old}]
 
         def note(event: str, node: str) -> None:
             phases.append({"at": time.monotonic(), "event": event, "node": node})
 
         def steps() -> str:
-            return ", ".join(f"{each['event']} {each['node']} +{each['at'] - begun:.3f} s" for each in phases[1:])
+            return ", ".join(f"{each['event']} {each['node']} +{each['at'] - started_at:.3f} s" for each in phases[1:])
 
         _LOG.info("%s: %s; failing over", decision.old or "cluster", decision.why)
         try:
             done = self._keeper.fail_over(note, silent=silent, certain=decision.candidate_verified)
         except Exception as error:
-            detail = "; ".join(filter(None, (decision.why, steps(), described(error))))
-            self._record(_FAILOVER, "failed", decision.old, detail, begun, phases=phases)
-            if mine and len(phases) == 1 and isinstance(error, NoPrimary | Refused):  # nothing was changed
+            detail = "; ".join(filter(None, (decision.why, steps(), describe_error(error))))
+            self._record(_FAILOVER, "failed", decision.old, detail, started_at, phases=phases)
+            if owns_intent and len(phases) == 1 and isinstance(error, NoPrimary | Refused):  # nothing was changed
                 intent.clear(project)
             raise
         salvaged = "".join(f"; {each}" for each in done.told)
-        detail = f"{decision.old or 'cluster'}: {known()}; {steps()}{salvaged}"
-        self._record(_FAILOVER, "done", done.node, detail, begun, phases=phases)
+        detail = f"{decision.old or 'cluster'}: {latest_reason()}; {steps()}{salvaged}"
+        self._record(_FAILOVER, "done", done.node, detail, started_at, phases=phases)
         # The failover is complete: if the record cannot be cleared now, it is cleared later.
-        if mine:
+        if owns_intent:
             self._attempt("record of the failover", partial(intent.clear, project))
         return done.node
 
     def end_intruder(self, name: str, why: str) -> None:
-        """End what serves the data of a fenced node."""
-        begun = time.monotonic()
+        """Kill the process or container that serves the data of a fenced node."""
+        started_at = time.monotonic()
         runtime = self._cluster.runtime
-        if runtime.data and (ended := runtime.data.enforce(name)):
-            self._record("guard kill intruder", "done", name, f"{why}; killed {ended}", begun)
+        if runtime.data and (killed := runtime.data.enforce(name)):
+            self._record("guard kill intruder", "done", name, f"{why}; killed {killed}", started_at)
 
     def bring_back(self, name: str, why: str) -> None:
-        """Start to bring a node back."""
-        begun = time.monotonic()
+        """Start a node, or start its rejoin; does not wait for it to stream."""
+        started_at = time.monotonic()
         if action := self._keeper.bring_back(name):
-            self._record("guard repair", "done", name, f"{why}; {action}", begun)
+            self._record("guard repair", "done", name, f"{why}; {action}", started_at)
 
     def restart(self, name: str, why: str) -> None:
-        """Start a service beside the nodes again."""
-        begun = time.monotonic()
+        """Restart a sidecar."""
+        started_at = time.monotonic()
         self._cluster.runtime.start(self._cluster.services()[name])
-        self._record("guard restart", "done", name, why, begun)
+        self._record("guard restart", "done", name, why, started_at)
 
     def finish_rejoin(self, name: str, seconds: float) -> None:
         """The node streams again: drop the replication slots from its time as primary."""
@@ -161,24 +159,24 @@ class Acts:
 
     def reinstate(self, why: str) -> None:
         """Make the fenced primary the primary again, if there is certainly no other one."""
-        begun = time.monotonic()
+        started_at = time.monotonic()
         fenced = self._keeper.reinstate()
-        self._record("guard reinstate", "done", ", ".join(fenced), why, begun)
+        self._record("guard reinstate", "done", ", ".join(fenced), why, started_at)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
-        """Whether to check the synchronous standbys: they changed, one stopped confirming, or the last was long ago."""
+        """Whether a check is due: the sync state changed, a standby stopped confirming, or the interval has passed."""
         if not self._cluster.project.spec.synchronous:
             return False
         before, checked, changed = self._sync_check
         if any(QUIET_SECONDS <= seconds < _UNSETTLED_SECONDS for seconds in unconfirmed.values()):
-            return now - checked >= _OFTEN_SECONDS
+            return now - checked >= _FAST_CHECK_SECONDS
         if state != before:
             changed = now
         self._sync_check = (state, checked, changed)
-        return now - checked >= (1.0 if now - changed < _UNSETTLED_SECONDS else _SELDOM_SECONDS)
+        return now - checked >= (1.0 if now - changed < _UNSETTLED_SECONDS else _SLOW_CHECK_SECONDS)
 
     def update_sync_standbys(self, unconfirmed: Mapping[str, float], silent: frozenset[str], now: float) -> None:
-        """Let the primary wait for those standbys that stream, and for no others; `silent` nodes are not asked."""
+        """Make the primary wait only for streaming standbys; `silent` nodes are not queried."""
         state, _, changed = self._sync_check
         self._sync_check = (state, now, changed)
         for change in self._keeper.reconcile(silent, unconfirmed):
@@ -189,33 +187,32 @@ class Acts:
         return self._keeper.system(node)
 
     def report_lost_wal(self, node: str, why: str) -> None:
-        """A primary recovered without WAL that it had: that cannot be repaired, but an operator must know."""
-        if self._problems.report(f"WAL of {node}", why, lasts=_REMEMBERED_SECONDS):
+        """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""
+        if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
             self._record("guard lost WAL", "failed", node, why, time.monotonic())
 
     def report_problem(self, what: str, error: Exception, node: str | None = None) -> None:
-        """An act failed: log and record that at intervals, and show it for as long as it lasts."""
+        """Report a failed action: log and record it at intervals, and show it for as long as it lasts."""
         subject = f"{what} {node}" if node else what
-        if not self._problems.report(subject, described(error), lasts=_FAILED_SECONDS):
+        if not self._problems.report(subject, describe_error(error), ttl=_FAILURE_SHOWN_SECONDS):
             return
         hint = f" ({error.hint})" if isinstance(error, HaopError) and error.hint else ""
-        _LOG.warning("%s: %s%s", subject, described(error), hint, exc_info=None if expected(error) else error)
+        _LOG.warning("%s: %s%s", subject, describe_error(error), hint, exc_info=None if is_expected(error) else error)
         if what != FailOver.what:  # a failover is recorded with its times
-            self._record(f"guard {what}", "failed", node, described(error), time.monotonic())
+            self._record(f"guard {what}", "failed", node, describe_error(error), time.monotonic())
 
     def clear_problem(self, what: str, node: str | None = None) -> None:
-        """The act succeeded."""
         self._problems.clear(f"{what} {node}" if node else what)
 
     def write_status(
         self, busy: str | None, primary: str | None, runtime_problem: str | None, position: WalPosition | None
     ) -> None:
-        """Write what `haop guard status` shows, and what the next guard starts with."""
-        while self._unrecorded and self._recorded(self._unrecorded[0]):
+        """Write the status file, which `haop guard status` and the next guard read."""
+        while self._unrecorded and self._try_record(self._unrecorded[0]):
             self._unrecorded.popleft()
         status = {
             "primary": primary,
-            "doing": busy or process.WATCHES,
+            "doing": busy or process.IDLE,
             "trouble": self._problems.current(),
             "written": position.document if position else None,
             "runtime_problem": runtime_problem,
@@ -223,12 +220,12 @@ class Acts:
         self._attempt("status of the guard", partial(process.write_status, self._cluster.project, status))
 
     def _attempt(self, subject: str, write: Callable[[], object]) -> None:
-        """Write something that nothing depends on: an error is only reported."""
+        """Run a best-effort write: an error is only reported."""
         try:
             write()
         except (OSError, HaopError) as error:
-            if self._problems.report(subject, described(error)):
-                _LOG.warning("%s: %s", subject, described(error))
+            if self._problems.report(subject, describe_error(error)):
+                _LOG.warning("%s: %s", subject, describe_error(error))
         else:
             self._problems.clear(subject)
 
@@ -238,28 +235,28 @@ class Acts:
         outcome: str,
         node: str | None,
         detail: str,
-        begun: float,
+        started_at: float,
         *,
         phases: Sequence[Mapping[str, Any]] | None = None,
     ) -> None:
         """Write to the audit trail; if the disk is full, as soon as there is space."""
         _LOG.info("%s %s: %s", action, node or "", detail)
-        at, seconds = SYSTEM_CLOCK.now(), time.monotonic() - begun
+        at, seconds = SYSTEM_CLOCK.now(), time.monotonic() - started_at
 
         def write() -> object:
             return self._cluster.project.record(
                 action, outcome, at=at, node=node, detail=detail, duration_seconds=seconds, phases=phases
             )
 
-        if self._unrecorded or not self._recorded(write):
+        if self._unrecorded or not self._try_record(write):
             self._unrecorded.append(write)
 
-    def _recorded(self, write: Callable[[], object]) -> bool:
+    def _try_record(self, write: Callable[[], object]) -> bool:
         try:
             write()
         except OSError as error:
-            if self._problems.report("audit trail", described(error)):
-                _LOG.warning("audit trail: %s", described(error))
+            if self._problems.report("audit trail", describe_error(error)):
+                _LOG.warning("audit trail: %s", describe_error(error))
             return False
         self._problems.clear("audit trail")
         return True

@@ -2,12 +2,12 @@
 
 Invariants, checked by `decide` itself for every decision that it makes:
 
-    1. No action in maintenance: while a command runs or the guard is paused, the only decision is to end what serves
-       the data of a fenced node. A pause does not prevent that; a running command does.
-    2. Never on one missed probe: a node is fenced only if the runtime reports that it has ended, or for some time that
-       all its processes are stopped, or if it has missed
-       MISSES probes in a row over at least HANG_SECONDS in which the guard itself was awake, or has refused as many
-       new connections, or has crashed CRASHES times within a minute.
+    1. No action in maintenance: while a command runs or the guard is paused, the only decision is to kill a process
+       that serves the data of a fenced node. A pause does not prevent that; a running command does.
+    2. Never on one missed probe: a node is fenced only if the runtime reports that it has exited, or that all its
+       processes have been stopped for some time, or if it has missed MISSES probes in a row over at least HANG_SECONDS
+       in which the guard itself was running, or has refused as many new connections, or has crashed CRASHES times
+       within a minute.
     3. Never without a candidate: a failover needs a standby that answers now. `candidate_verified` says that this
        standby streamed until the primary failed; else it may be promoted only if salvage is complete.
     4. One thing at a time: there is at most one decision, and a failover comes first, except for invariant 1.
@@ -30,7 +30,7 @@ from haop.system.clock import scaled
 
 MISSES = 3
 HANG_SECONDS = 1.6
-# A crash recovery that takes longer than that is slower than a failover.
+# A longer crash recovery is slower than a failover.
 STARTING_SECONDS = 5.0
 REFUSING_SECONDS = 3.0
 CRASHES = 3
@@ -41,22 +41,22 @@ _ANSWERS_SECONDS = 2.0
 _STREAMED_SECONDS = 4.0
 # A standby that answers and does not stream may be about to connect.
 _IDLE_SECONDS = 5.0
-# After that a primary has written the WAL that it had in memory only: its background writer runs every 15 seconds.
+# By then a primary has flushed the WAL that it had only in memory: its background writer runs every 15 seconds.
 _STUCK_SECONDS = 20.0
 # The runtime may restart a node by itself.
 _RESTART_SECONDS = 1.0
-_TRIES_IN_PLACE = 2
-_TRIES_TO_PROMOTE = 2
-_LONGEST_PAUSE = 60.0
+_RESTART_ATTEMPTS = 2
+_PROMOTION_ATTEMPTS = 2
+_MAX_BACKOFF_SECONDS = 60.0
 # Older failed attempts no longer count.
-_FORGOTTEN_SECONDS = 600.0
+_ATTEMPT_WINDOW_SECONDS = 600.0
 
 
 @dataclass(frozen=True, slots=True)
 class FailOver:
     """Fence every node that could be primary, salvage WAL, promote the most advanced standby."""
 
-    what: ClassVar[str] = "failover"  # its name in the audit trail, here and below
+    what: ClassVar[str] = "failover"  # the action's name in the audit trail, as in the other decisions
     old: str | None  # the failed primary; None: it is fenced already, and no standby was promoted
     why: str
     candidate_verified: bool  # a standby streamed until the failure; else promote only if salvage is complete
@@ -73,7 +73,7 @@ class BringBack:
 
 @dataclass(frozen=True, slots=True)
 class Tidy:
-    """Clean up what a promotion left on this primary, and point standbys that follow another node to it."""
+    """Clean up this primary after a promotion, and repoint standbys that follow another node."""
 
     what: ClassVar[str] = "tidy"
     primary: str
@@ -90,7 +90,7 @@ class Reinstate:
 
 @dataclass(frozen=True, slots=True)
 class EndIntruder:
-    """A process or container serves the data of a fenced node: end it."""
+    """Kill the process or container that serves the data of a fenced node."""
 
     what: ClassVar[str] = "kill intruder"
 
@@ -102,7 +102,7 @@ Decision: TypeAlias = EndIntruder | FailOver | BringBack | Tidy | Reinstate
 
 
 def decide(view: View, now: float) -> Decision | None:
-    """What to do now; None: nothing."""
+    """The next action, or None."""
     for node in view.nodes.values():
         if node.look and node.look.intruder:
             return EndIntruder(node.name, f"fenced, but {node.look.intruder} serves its data")
@@ -116,7 +116,7 @@ def decide(view: View, now: float) -> Decision | None:
 
 
 def primary_of(view: View) -> Node | None:
-    """The unfenced node whose last answer was that of a primary; of two, the one on the higher timeline."""
+    """The unfenced node that last answered as primary; if there are two, the one on the higher timeline."""
     known = [node for node in view.nodes.values() if node.role is Role.PRIMARY and not node.fenced]
     # The timeline only selects the node to watch; the engine promotes nothing while another primary answers.
     return max(known, key=lambda node: (node.timeline, node.answered), default=None)
@@ -128,7 +128,7 @@ def failure(view: View, node: Node, now: float) -> str | None:
         return _exit_reason(node)
     if len([at for at in node.crashes if now - at <= CRASH_LOOP_SECONDS]) >= CRASHES:
         return f"crashed {CRASHES} times within a minute"
-    silent = now - max(node.heard, view.watched_since)
+    silent = now - max(node.alive_at, view.watched_since)
     misses = [miss for miss in node.misses if miss.at >= view.watched_since]
     if stopped := next((miss for miss in misses if miss.kind is NoAnswer.STOPPED), None):
         return stopped.why
@@ -141,14 +141,14 @@ def failure(view: View, node: Node, now: float) -> str | None:
 
 
 def _exit_reason(node: Node) -> str:
-    """The latest reason that the runtime gave: a look may precede the exit event, and learn the reason after it."""
+    """The runtime's latest exit reason: an inspection may precede the exit event, and learn the reason after it."""
     if node.look and node.look.exit_reason and (node.exit is None or node.look.at > node.exit.at):
         return node.look.exit_reason
     return node.exit.how if node.exit else "not running"
 
 
 def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node], list[Node]]:
-    """The standbys that answer now, and those of them that streamed from that primary until its last answer."""
+    """The standbys that answer, and the subset that streamed from `primary` until its last answer."""
     answering = [
         node
         for node in view.nodes.values()
@@ -161,12 +161,12 @@ def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node]
 
 
 def _with_primary(view: View, primary: Node, now: float) -> Decision | None:
-    """There is a primary, or there was one until now."""
+    """Decide when the primary is known, whether it is healthy or has just failed."""
     if why := failure(view, primary, now):
         return _replace_primary(view, primary, why, now)
     if now - primary.answered > _ANSWERS_SECONDS:
         return None  # its answer is late: wait
-    if view.tidied != (primary.name, primary.timeline) and not _too_soon(view.tidy_attempts, now):
+    if view.tidied != (primary.name, primary.timeline) and not _in_backoff(view.tidy_attempts, now):
         return Tidy(primary.name, primary.timeline)
     return _restore_standbys(view, primary, now)
 
@@ -177,22 +177,24 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
     if streamed:
         return _failover(view, primary.name, why, now, candidate_verified=True)
     exists = primary.look is None or primary.look.state is not State.ABSENT
-    if primary.down and exists and not (answering and len(_recent(primary.attempts, now)) >= _TRIES_IN_PLACE):
-        return _bring_back(primary, f"{why}; no streaming standby to promote", now)
+    if primary.down and exists and not (answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS):
+        return _repair(primary, f"{why}; no streaming standby to promote", now)
     if answering and (primary.down or now - primary.answered > UNKNOWN_SECONDS):
         return _failover(view, primary.name, why, now, candidate_verified=False)
     return _start_standby(view, now, other_than=primary)
 
 
 def _without_primary(view: View, now: float) -> Decision | None:
-    """No unfenced node has answered as primary since this guard started."""
-    looks = [node.look for node in view.nodes.values() if node.look]
-    able = [look.node for look in looks if look.has_primary_data and not look.fenced and not look.rejoining]
-    if len(looks) < len(view.nodes) or len(able) > 1:
-        return None  # not all nodes were looked at, or it is unknown which of several is the newest
-    if able:
-        return _start_primary(view, view.nodes[able[0]], now)
-    return _complete_failover(view, [view.nodes[look.node] for look in looks if look.fenced], now)
+    """Decide when no unfenced node has answered as primary since this guard started."""
+    inspections = [node.look for node in view.nodes.values() if node.look]
+    possible_primaries = [
+        look.node for look in inspections if look.has_primary_data and not look.fenced and not look.rejoining
+    ]
+    if len(inspections) < len(view.nodes) or len(possible_primaries) > 1:
+        return None  # some nodes are not inspected yet, or several have primary data and the newest is unknown
+    if possible_primaries:
+        return _start_primary(view, view.nodes[possible_primaries[0]], now)
+    return _complete_failover(view, [view.nodes[look.node] for look in inspections if look.fenced], now)
 
 
 def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision | None:
@@ -202,25 +204,25 @@ def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision |
     dead = bool(fenced) and all(node.down or (node.look and node.look.rejoining) for node in fenced)
     if fenced and candidates(view, None, now)[0]:
         failures = len(_recent(view.failures, now))
-        if dead and failures % (_TRIES_TO_PROMOTE + 1) == _TRIES_TO_PROMOTE and not _too_soon(view.failures, now):
+        if dead and failures % (_PROMOTION_ATTEMPTS + 1) == _PROMOTION_ATTEMPTS and not _in_backoff(view.failures, now):
             return Reinstate(f"{names} is fenced, and no standby could be promoted")
         why = f"no primary: {names} is fenced"
         return _failover(view, None, why, now, candidate_verified=view.candidate_verified)
     if decision := _start_standby(view, now):
         return decision
     quiet = now - max(view.began, view.watched_since, *(node.answered for node in view.nodes.values()))
-    if dead and quiet > UNKNOWN_SECONDS and not _too_soon(view.failures, now):
+    if dead and quiet > UNKNOWN_SECONDS and not _in_backoff(view.failures, now):
         return Reinstate(f"{names} is fenced, and no standby has answered for {quiet:.0f} s")
     return None
 
 
 def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
-    """Only this node can be primary, and it has not answered yet."""
+    """Decide when only this node has primary data, and it has not answered yet."""
     answering, _ = candidates(view, None, now)
     if primary.down:
-        if answering and len(_recent(primary.attempts, now)) >= _TRIES_IN_PLACE:
+        if answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS:
             return _failover(view, primary.name, "does not start", now, candidate_verified=False)
-        return _bring_back(primary, "not running, and there is no primary", now)
+        return _repair(primary, "not running, and there is no primary", now)
     silent = now - max(view.began, view.watched_since)
     if answering and len(primary.misses) >= MISSES and silent > UNKNOWN_SECONDS and not _starting(primary):
         why = f"no answer for {silent:.0f} s ({primary.misses[-1].why})"
@@ -229,29 +231,29 @@ def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
 
 
 def _restore_standbys(view: View, primary: Node, now: float) -> Decision | None:
-    """The primary works: bring back each node that does not stream from it."""
+    """Repair the first node that does not stream from the healthy primary."""
     for node in view.nodes.values():
         if node is primary or (node.look and node.look.rejoining and not node.down):
             continue
         if node.down:
-            if decision := _bring_back(node, _exit_reason(node), now):
+            if decision := _repair(node, _exit_reason(node), now):
                 return decision
         elif node.role is Role.STANDBY and now - node.answered <= _ANSWERS_SECONDS:
             idle = now - max(node.streamed, view.watched_since, view.began)
-            if idle > _IDLE_SECONDS and (decision := _bring_back(node, f"not streaming for {idle:.0f} s", now)):
+            if idle > _IDLE_SECONDS and (decision := _repair(node, f"not streaming for {idle:.0f} s", now)):
                 return decision
-        elif _is_stuck(node, primary, now) and (decision := _bring_back(node, _why_stuck(node), now)):
+        elif _is_stuck(node, primary, now) and (decision := _repair(node, _why_stuck(node), now)):
             return decision
     return None
 
 
 def _is_stuck(node: Node, primary: Node, now: float) -> bool:
-    """It runs, refuses connections, and waits for WAL from a node that has lost it or may not send it."""
+    """Whether a running node refuses connections and waits for WAL that its upstream has lost or may not send."""
     look, silent = node.look, now - node.answered
     if look is None or look.at <= node.answered or silent <= _IDLE_SECONDS:
         return False
-    in_vain = node.lost_wal_since is not None and now - node.lost_wal_since > _STUCK_SECONDS
-    return in_vain or look.follows not in {None, primary.name}
+    wal_is_lost = node.lost_wal_since is not None and now - node.lost_wal_since > _STUCK_SECONDS
+    return wal_is_lost or look.follows not in {None, primary.name}
 
 
 def _why_stuck(node: Node) -> str:
@@ -262,25 +264,25 @@ def _why_stuck(node: Node) -> str:
 
 
 def _start_standby(view: View, now: float, other_than: Node | None = None) -> BringBack | None:
-    """No standby can be promoted: start a stopped one, which may be able to."""
+    """Start a stopped standby, to get a candidate for promotion."""
     for node in view.nodes.values():
         if node is other_than or not node.down or not node.look or node.look.fenced or node.look.has_primary_data:
             continue
-        if node.look.state is State.STOPPED and (decision := _bring_back(node, "no standby is running", now)):
+        if node.look.state is State.STOPPED and (decision := _repair(node, "no standby is running", now)):
             return decision
     return None
 
 
 def _failover(view: View, old: str | None, why: str, now: float, *, candidate_verified: bool) -> FailOver | None:
-    """A failover, unless one has just failed: then wait."""
-    if _too_soon(view.failures, now):
+    """A failover, or None during the backoff after a failed one."""
+    if _in_backoff(view.failures, now):
         return None
     return FailOver(old, why, candidate_verified)
 
 
-def _bring_back(node: Node, why: str, now: float) -> BringBack | None:
-    """Bring the node back, unless that was just tried, or the runtime may be about to restart it: then wait."""
-    if _too_soon(node.attempts, now):
+def _repair(node: Node, why: str, now: float) -> BringBack | None:
+    """A repair, or None during the backoff or while the runtime may still restart the node itself."""
+    if _in_backoff(node.attempts, now):
         return None
     fenced = node.look is not None and node.look.fenced
     if node.exit and not fenced and now - node.exit.at < _RESTART_SECONDS:
@@ -291,21 +293,21 @@ def _bring_back(node: Node, why: str, now: float) -> BringBack | None:
 
 
 def _recent(attempts: tuple[float, ...], now: float) -> list[float]:
-    return [at for at in attempts if now - at < _FORGOTTEN_SECONDS]
+    return [at for at in attempts if now - at < _ATTEMPT_WINDOW_SECONDS]
 
 
-def _too_soon(attempts: tuple[float, ...], now: float) -> bool:
+def _in_backoff(attempts: tuple[float, ...], now: float) -> bool:
     recent = _recent(attempts, now)
-    return bool(recent) and now - recent[-1] < scaled(_pause(len(recent)))
+    return bool(recent) and now - recent[-1] < scaled(_backoff(len(recent)))
 
 
-def _pause(failures: int) -> float:
-    """Seconds to wait after so many failed attempts.
+def _backoff(failures: int) -> float:
+    """The backoff in seconds after `failures` failed attempts.
 
-    >>> [_pause(failures) for failures in (1, 2, 3, 20)]
+    >>> [_backoff(failures) for failures in (1, 2, 3, 20)]
     [2.0, 4.0, 8.0, 60.0]
     """
-    return float(min(2.0**failures, _LONGEST_PAUSE))
+    return float(min(2.0**failures, _MAX_BACKOFF_SECONDS))
 
 
 def _starting(node: Node) -> bool:

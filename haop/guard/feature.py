@@ -1,4 +1,4 @@
-"""What the guard adds to commands: `haop up` starts it, `haop down` stops it, `haop status` reports on it."""
+"""The guard's hooks: `haop up` starts it, `haop down` stops it, `haop status` reports on it."""
 
 from collections.abc import Iterator
 
@@ -25,7 +25,7 @@ class GuardFeature(Feature):
             (process.ensure if cluster.guarded else process.stop)(project)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        """Whether automatic failover works, if haop.toml enables the guard."""
+        """Findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded or not any(status.reachable):
             return
         if (guard := process.running_guard(cluster.project)) is None:

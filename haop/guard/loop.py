@@ -1,4 +1,4 @@
-"""The guard of one cluster: it applies what its probes observe, decides, and acts; one thing at a time."""
+"""The guard's main loop: apply the probes' observations, decide, and run one action at a time."""
 
 import logging
 import sys
@@ -39,10 +39,10 @@ from haop.project import CONFIG, guard_hold, intent
 from haop.system import programs
 
 _LOG = logging.getLogger(__name__)
-# Without news. Failures are news: a missed probe, an exit, a changed answer.
+# The loop's interval when idle. A missed probe, an exit or a changed answer wakes it at once.
 TICK_SECONDS = 0.5
-_LOOK_SECONDS, _SELDOM_SECONDS = 1.0, 30.0
-_FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are looked at in each turn
+_INSPECT_SECONDS, _HEALTHY_INSPECT_SECONDS = 1.0, 30.0
+_FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every iteration
 _STATUS_SECONDS = 5.0
 _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 
@@ -50,11 +50,11 @@ _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 class Guard:
     """Keeps a cluster with one primary, and its standbys streaming from it.
 
-    It ends only on a signal, if another guard has taken over, or if the project is gone. After an error it goes on.
+    It exits only on a signal, if another guard has taken over, or if the project is gone. It survives errors.
     """
 
     def __init__(self, cluster: Cluster, lock: GuardLock, lateness: Callable[[], float] = lambda: 0.0) -> None:
-        """`lateness`: by how many seconds the machine delays what has a lower priority than the guard."""
+        """`lateness` returns the scheduling delay, in seconds, of processes with a lower priority than the guard."""
         self._lateness = lateness
         self._cluster = cluster
         self._lock = lock
@@ -62,49 +62,49 @@ class Guard:
         self._acts = Acts(cluster, self._problems)
         self._endpoints = Supervision(cluster)
         self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
-        self._returning: dict[str, float] = {}  # nodes that were brought back and do not stream yet, since when
+        self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
         self._status_at = self._checked_at = 0.0
-        self._project_seen = time.monotonic()
-        self._drill: str | None = None  # the one in progress, if any
+        self._project_seen_at = time.monotonic()
+        self._drill: str | None = None  # the drill in progress, if any
 
     def run(self, until: threading.Event) -> None:
-        """Guard until the event is set, another guard has taken over, or the project is gone."""
+        """Run until the event is set, another guard has taken over, or the project is gone."""
         self._acts.prepare()
         self._acts.report_late_start()
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
-        spec, beats = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
-        if spec.guard.metrics or spec.notify or beats or any(each.scrapes for each in spec.sidecars.values()):
-            run_supervised("monitoring", self._tell_others, until, self._problems)
+        spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
+        if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
+            run_supervised("monitoring", self._run_monitoring, until, self._problems)
         while not until.is_set():
             try:
-                if not self._is_in_charge():
+                if not self._should_run():
                     break
-                self._turn()
-            except Exception as error:  # noqa: BLE001 - the guard must go on watching after any error
+                self._iterate()
+            except Exception as error:  # noqa: BLE001 - the guard must survive any error
                 self._acts.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
 
-    def _tell_others(self) -> None:
-        """Metrics and messages, in a process of their own: nothing that they do or wait for can delay a failover."""
+    def _run_monitoring(self) -> None:
+        """Run metrics and notifications in a separate process, so that they cannot delay a failover."""
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
         environment = process.inherited()
         for _ in programs.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
-    def _is_in_charge(self) -> bool:
+    def _should_run(self) -> bool:
         """Whether this guard still holds the lock, and the project still exists; checked each second."""
         if (now := time.monotonic()) - self._checked_at < _CHECK_SECONDS:
             return True
         self._checked_at = now
         if (self._cluster.project.root / CONFIG).exists():
-            self._project_seen = now
-        elif now - self._project_seen > _GONE_SECONDS:  # an editor may replace the file
-            _LOG.info("%s no longer exists: the guard ends", self._cluster.project.root / CONFIG)
+            self._project_seen_at = now
+        elif now - self._project_seen_at > _GONE_SECONDS:  # an editor may replace the file
+            _LOG.info("%s no longer exists: the guard exits", self._cluster.project.root / CONFIG)
             return False
         try:
             if self._lock.keep():
@@ -112,12 +112,12 @@ class Guard:
         except OSError as error:  # no other guard can take the lock either: watch, and do not act
             self._acts.report_problem("lock", error)
             return True
-        _LOG.info("another guard has taken over: this one ends")
+        _LOG.info("another guard has taken over: this guard exits")
         return False
 
-    def _turn(self) -> None:
+    def _iterate(self) -> None:
         due = time.monotonic() + TICK_SECONDS
-        self._apply_news(TICK_SECONDS)
+        self._apply_observations(TICK_SECONDS)
         self._apply(Tick(now := time.monotonic(), now - due))
         self._check_maintenance()
         # Even during a pause nothing may serve fenced data.
@@ -125,16 +125,16 @@ class Guard:
             self._step()
         self._write_status()
 
-    def _apply_news(self, seconds: float) -> None:
-        for seen in self._probes.news(seconds):
-            self._apply(seen)
+    def _apply_observations(self, seconds: float) -> None:
+        for observation in self._probes.news(seconds):
+            self._apply(observation)
 
-    def _apply(self, seen: Observation) -> None:
-        if isinstance(seen, Miss) and seen.kind is NoAnswer.SILENT and self._lateness() > STALL_SECONDS:
-            seen = replace(seen, kind=NoAnswer.STARVED)
-        self._view = apply(self._view, seen)
-        if isinstance(seen, Answer) and seen.flushed:
-            self._track_wal(seen.node, seen.timeline, seen.flushed)
+    def _apply(self, observation: Observation) -> None:
+        if isinstance(observation, Miss) and observation.kind is NoAnswer.SILENT and self._lateness() > STALL_SECONDS:
+            observation = replace(observation, kind=NoAnswer.STARVED)
+        self._view = apply(self._view, observation)
+        if isinstance(observation, Answer) and observation.flushed:
+            self._track_wal(observation.node, observation.timeline, observation.flushed)
 
     def _track_wal(self, node: str, timeline: int, flushed: Lsn) -> None:
         """Remember the primary's WAL position. The system identifier is read only if the position does not advance."""
@@ -155,13 +155,13 @@ class Guard:
     def _step(self) -> None:
         decision, before = self._decision(), self._view
         if not isinstance(decision, FailOver):
-            self._look_at_nodes()
+            self._inspect_nodes()
             if self._view is not before:
-                self._apply_news(0.0)  # a busy Docker may have taken seconds: earlier answers would be too old
+                self._apply_observations(0.0)  # a busy Docker may have taken seconds: earlier answers would be too old
                 decision = self._decision()
         if decision:
             node = decision.node if isinstance(decision, BringBack | EndIntruder) else None
-            self._attempt(decision.what, partial(self._carry_out, decision), node)
+            self._attempt(decision.what, partial(self._execute, decision), node)
         elif not self._view.busy:
             self._maintain()
 
@@ -175,8 +175,8 @@ class Guard:
         self._acts.clear_problem("decide")
         return decision
 
-    def _carry_out(self, decision: Decision) -> None:
-        """Act. Afterwards look at every node, also after an error."""
+    def _execute(self, decision: Decision) -> None:
+        """Execute the decision, then inspect every node, even after an error."""
         primary = self._status[1] if self._status else None
         self._acts.write_status(decision.what, primary, self._probes.runtime_problem, self._position)
         self._status = None
@@ -185,9 +185,9 @@ class Guard:
                 case FailOver():
                     self._fail_over(decision)
                 case BringBack(node, why):
-                    self._apply(BringBackStarted(node, begun := time.monotonic()))
+                    self._apply(BringBackStarted(node, started_at := time.monotonic()))
                     self._acts.bring_back(node, why)
-                    self._returning.setdefault(node, begun)
+                    self._rejoining.setdefault(node, started_at)
                 case Tidy(primary, timeline):
                     self._apply(TidyStarted(time.monotonic()))
                     self._acts.tidy(primary)
@@ -198,23 +198,27 @@ class Guard:
                     self._apply(FailedOver(time.monotonic(), None))
                     self._acts.reinstate(why)
         finally:
-            self._look_at_nodes(every=True)
+            self._inspect_nodes(force=True)
 
     def _fail_over(self, decision: FailOver) -> None:
-        # If it is not urgent the old primary is asked once more: it may answer again since its last probe.
+        # Without a verified candidate the old primary is probed once more: it may have recovered since its last probe.
         gone = decision.old if decision.candidate_verified else None
         silent = frozenset(n.name for n in self._view.nodes.values() if n.down or n.name == gone)
-        promoted, ended = None, self._view.nodes[decision.old].exit if decision.old else None
-        known = partial(self._probes.reason, ended) if ended and ended.how == decision.why else lambda: decision.why
+        promoted, exit_event = None, self._view.nodes[decision.old].exit if decision.old else None
+        reason = (
+            partial(self._probes.reason, exit_event)
+            if exit_event and exit_event.how == decision.why
+            else lambda: decision.why
+        )
         try:
-            promoted = self._acts.fail_over(decision, silent, known)
+            promoted = self._acts.fail_over(decision, silent, reason)
         finally:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 
     def _maintain(self) -> None:
-        """There is nothing to decide: finish rejoins, start a dead endpoint, and update synchronous standbys."""
+        """Idle work: finish rejoins, restart a dead endpoint, and update the synchronous standbys."""
         now, primary = time.monotonic(), primary_of(self._view)
-        for name, since in tuple(self._returning.items()):
+        for name, since in tuple(self._rejoining.items()):
             node = self._view.nodes[name]
             if primary and node.streamed > since and node.source == primary.name:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
@@ -235,53 +239,53 @@ class Guard:
             self._acts.restart(name, why)
 
     def _finish_rejoin(self, name: str, seconds: float) -> None:
-        self._returning.pop(name)
+        self._rejoining.pop(name)
         self._acts.finish_rejoin(name, seconds)
 
-    def _attempt(self, what: str, act: Callable[[], None], node: str | None = None) -> None:
-        """Act, unless a command is running. An error is reported, and the guard goes on."""
+    def _attempt(self, what: str, action: Callable[[], None], node: str | None = None) -> None:
+        """Run an action, unless a command is running. An error is reported, not raised."""
         try:
             with guard_hold.guard_may_act(self._cluster.project) as allowed:
                 if not allowed or not self._lock.keep():
                     return
-                act()
+                action()
         except Exception as error:  # noqa: BLE001 - see above
             self._acts.report_problem(what, error, node)
         else:
             self._acts.clear_problem(what, node)
 
-    def _look_at_nodes(self, *, every: bool = False) -> None:
-        """Ask the runtime about nodes that do not answer, and seldom about those that do."""
+    def _inspect_nodes(self, *, force: bool = False) -> None:
+        """Inspect nodes through the runtime: often if they do not answer, rarely if they do."""
         primary = primary_of(self._view)
-        answers = primary is not None and time.monotonic() - primary.answered < _LOOK_SECONDS
+        answers = primary is not None and time.monotonic() - primary.answered < _INSPECT_SECONDS
         known = primary and answers and self._position and self._position.node == primary.name
         position = self._position if known else None
         for node in self._view.nodes.values():
-            if every or self._is_due(node, time.monotonic()):
+            if force or self._inspection_is_due(node, time.monotonic()):
                 try:
-                    silent = time.monotonic() - node.answered > _LOOK_SECONDS
+                    silent = time.monotonic() - node.answered > _INSPECT_SECONDS
                     self._apply(self._acts.look(node.name, silent=silent, primary=position))
-                except Exception as error:  # noqa: BLE001 - the other nodes are looked at all the same
+                except Exception as error:  # noqa: BLE001 - the other nodes must still be inspected
                     self._acts.report_problem("inspect", error, node.name)
                 else:
                     self._acts.clear_problem("inspect", node.name)
 
-    def _is_due(self, node: Node, now: float) -> bool:
+    def _inspection_is_due(self, node: Node, now: float) -> bool:
         if node.look is None or (node.exit and node.look.at < node.exit.at):
             return True
         if node.fenced:
             return node.answered > node.look.at or now - node.look.at > _FENCED_SECONDS
-        healthy = now - node.answered < _LOOK_SECONDS and node.look.state is State.RUNNING
-        return now - node.look.at > (_SELDOM_SECONDS if healthy else _LOOK_SECONDS)
+        healthy = now - node.answered < _INSPECT_SECONDS and node.look.state is State.RUNNING
+        return now - node.look.at > (_HEALTHY_INSPECT_SECONDS if healthy else _INSPECT_SECONDS)
 
     def _write_status(self) -> None:
-        """Write what `haop guard status` shows: a change at once, else every few seconds."""
+        """Write the status file: at once after a change, else every few seconds."""
         now, primary = time.monotonic(), primary_of(self._view)
         status = (self._view.busy, primary.name if primary else None, self._probes.runtime_problem)
         if status == self._status and now - self._status_at < _STATUS_SECONDS:
             return
         self._status, self._status_at = status, now
         for node in self._view.nodes.values():
-            if node is primary or now - node.streamed < _LOOK_SECONDS:  # back, by itself or by an operator
+            if node is primary or now - node.streamed < _INSPECT_SECONDS:  # recovered, by itself or manually
                 self._acts.clear_problem(BringBack.what, node.name)
         self._acts.write_status(*status, self._position)

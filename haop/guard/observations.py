@@ -1,4 +1,4 @@
-"""What the guard has observed of each node, and the view that these observations add up to. Pure."""
+"""The guard's observations of each node, and the view of the cluster that is built from them. Pure."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -12,13 +12,13 @@ from haop.model.service import Exit, State
 from haop.model.status import NoAnswer
 from haop.system.clock import scaled
 
-STALL_SECONDS = 0.55  # a guard that woke up so late was suspended itself: its missed probes prove nothing
+STALL_SECONDS = 0.55  # a guard that woke up this late was itself suspended: its missed probes prove nothing
 CRASH_LOOP_SECONDS = 60.0
 _OUTLIVES_SECONDS = 0.5  # a session may outlive its postmaster by a moment, and still answer
-_LATE_SECONDS = 1.0  # an exit reported so soon after the guard resumed watching may be an older one
-_FRESH_SECONDS = 1.5  # what a primary and a standby report of one stream belongs together if it is no further apart
+_LATE_SECONDS = 1.0  # an exit reported this soon after the guard resumed watching may be an old one
+_FRESH_SECONDS = 1.5  # the maximum time between a primary's and a standby's report of the same stream
 _CRASHED = {NoAnswer.LOST, NoAnswer.STARTING}
-_KEPT = 16
+_MAX_ENTRIES = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class Miss:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """What the runtime reports about a node, without asking its server."""
+    """The state of a node according to the runtime, without a query to its server."""
 
     node: str
     at: float
@@ -71,7 +71,7 @@ class Look:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """The guard is alive, and woke up so many seconds late; negative: news woke it early."""
+    """One iteration of the loop, which woke up `late` seconds late; negative if an observation woke it early."""
 
     at: float
     late: float
@@ -79,7 +79,7 @@ class Tick:
 
 @dataclass(frozen=True, slots=True)
 class BringBackStarted:
-    """The guard has started to bring a node back."""
+    """The guard has started to repair a node."""
 
     node: str
     at: float
@@ -116,24 +116,24 @@ Observation: TypeAlias = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
-    """One node, as far as it was observed."""
+    """The observed state of one node."""
 
     name: str
-    role: Role | None = None  # in its last answer; None if nothing is known any more
+    role: Role | None = None  # in its last answer; None if unknown or outdated
     timeline: int = 0
     answered: float = -math.inf
-    heard: float = -math.inf  # it answered, or refused with an error that only a live server sends
+    alive_at: float = -math.inf  # it answered, or refused with an error that only a live server sends
     received: float = -math.inf  # standby: its WAL receiver was connected
     receivers: frozenset[str] = frozenset()  # primary: in its last answer
     streamed: float = -math.inf  # it received from a primary: both reported it
     source: str | None = None  # that primary
-    lost_wal_since: float | None = None  # since when it waits for WAL that the primary has lost
+    lost_wal_since: float | None = None  # when it began to wait for WAL that the primary has lost
     misses: tuple[Miss, ...] = ()  # since its last answer
     refusals: tuple[Miss, ...] = ()  # failed new connections since the last that succeeded
     exit: Exit | None = None  # since its last answer
     look: Look | None = None
     crashes: tuple[float, ...] = ()  # as primary
-    attempts: tuple[float, ...] = ()  # to bring it back
+    attempts: tuple[float, ...] = ()  # repair attempts
 
     @property
     def fenced(self) -> bool:
@@ -167,145 +167,15 @@ class View:
         return cls(nodes={name: Node(name=name) for name in names}, began=now, watched_since=now)
 
     def with_pause(self, busy: str | None, now: float) -> "View":
-        """The same view with `busy` set. When a pause ends, what was observed during it no longer counts."""
+        """The same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
         if busy == self.busy:
             return self
         return replace(self if busy else _reset_evidence(self, now), busy=busy)
 
     def after_drill(self) -> "View":
-        """The same view without what a drill has broken: the nodes do not keep failing by themselves."""
+        """The same view without the crashes and attempts that a drill caused: they are not a crash loop."""
         nodes = {name: replace(node, crashes=(), attempts=()) for name, node in self.nodes.items()}
         return replace(self, nodes=nodes, failures=())
-
-
-def apply(view: View, seen: Observation) -> View:
-    """The view after one more observation. An observation older than what is known changes nothing."""
-    match seen:
-        case Tick(at, late):
-            return _reset_evidence(view, at) if late > STALL_SECONDS else view
-        case FailedOver():
-            return _apply_failover(view, seen)
-        case TidyStarted() | TidyDone():
-            return _apply_tidy(view, seen)
-        case Exit(name, _, _):
-            pass
-        case _:
-            name = seen.node
-    if name not in view.nodes:
-        return view
-    node = view.nodes[name]
-    if isinstance(seen, Exit) and view.tidied and view.tidied[0] == name:
-        view = replace(view, tidied=None)  # it may recover without some of its WAL
-    if isinstance(seen, Exit) and seen.at < view.watched_since + _LATE_SECONDS:  # it may have restarted since then
-        return replace(view, nodes={**view.nodes, name: replace(node, look=None)})
-    nodes = {**view.nodes, name: _apply_to_node(node, seen)}
-    return replace(view, nodes=_mark_streaming(nodes, seen.at) if isinstance(seen, Answer) else nodes)
-
-
-def _mark_streaming(nodes: Mapping[str, Node], at: float) -> Mapping[str, Node]:
-    """A standby streams if the primary reports that it sends to it, and the standby reports that it receives.
-
-    A connected WAL receiver alone proves little: its upstream may be another standby, or refuse it again and again.
-    """
-    marked = dict(nodes)
-    for primary in nodes.values():
-        if primary.role is not Role.PRIMARY or at - primary.answered > _FRESH_SECONDS:
-            continue
-        for name in primary.receivers & nodes.keys():
-            if at - nodes[name].received <= _FRESH_SECONDS and nodes[name].role is Role.STANDBY:
-                marked[name] = replace(nodes[name], streamed=at, source=primary.name)
-    return marked
-
-
-def _apply_tidy(view: View, seen: TidyStarted | TidyDone) -> View:
-    if isinstance(seen, TidyStarted):
-        return replace(view, tidy_attempts=(*view.tidy_attempts, seen.at)[-_KEPT:])
-    return replace(view, tidied=(seen.node, seen.timeline), tidy_attempts=())
-
-
-def _reset_evidence(view: View, now: float) -> View:
-    """Forget missed probes, exits and crashes: only what is observed from now on counts."""
-    nodes = {n: replace(it, misses=(), refusals=(), exit=None, look=None, crashes=()) for n, it in view.nodes.items()}
-    return replace(view, nodes=nodes, watched_since=now)
-
-
-def _apply_failover(view: View, seen: FailedOver) -> View:
-    if not seen.promoted:  # clean up what it began, even if the primary stays the same
-        failures = (*view.failures, seen.at)[-_KEPT:]
-        return replace(view, failures=failures, candidate_verified=seen.candidate_verified, tidied=None)
-    # Until the new primary answers, its answers from before the promotion no longer count.
-    node, newest = view.nodes[seen.promoted], max(node.timeline for node in view.nodes.values())
-    primary = replace(
-        node, role=Role.PRIMARY, timeline=newest, answered=seen.at, heard=seen.at, misses=(), refusals=(), exit=None
-    )
-    known = {**view.nodes, seen.promoted: primary}
-    nodes = {name: replace(each, crashes=()) for name, each in known.items()}
-    return replace(view, failures=(), candidate_verified=False, nodes=nodes)
-
-
-def _apply_to_node(node: Node, seen: Answer | ClientAccepted | Miss | Look | Exit | BringBackStarted) -> Node:
-    match seen:
-        case Answer():
-            return _apply_answer(node, seen)
-        case ClientAccepted():
-            return replace(node, refusals=())
-        case Miss():
-            return _apply_miss(node, seen)
-        case Look():
-            since = seen.at if node.lost_wal_since is None else node.lost_wal_since
-            looked = replace(node, look=seen, lost_wal_since=since if seen.waits_for_lost_wal else None)
-            outdated = seen.fenced and seen.at > node.answered
-            return replace(looked, role=None, crashes=()) if outdated else looked
-        case Exit():
-            old = seen.at + _OUTLIVES_SECONDS < node.answered
-            return node if old else replace(node, exit=seen, crashes=_with_crash(node, seen.at))
-        case BringBackStarted():
-            return replace(node, attempts=(*node.attempts, seen.at)[-_KEPT:])
-
-
-def _apply_miss(node: Node, miss: Miss) -> Node:
-    if miss.kind in {NoAnswer.DENIED, NoAnswer.PAUSED, NoAnswer.STARVED}:  # no free connection, a snapshot: no failure
-        return replace(node, misses=(), refusals=(), heard=max(node.heard, miss.at))
-    if miss.new_client:
-        return replace(node, refusals=(*node.refusals, miss)[-_KEPT:])
-    if miss.at < node.answered:
-        return node
-    # A crash restart may be over before a probe sees it: then the lost connection is the only sign.
-    again = any(before.kind in _CRASHED for before in node.misses)
-    crashed = miss.kind in _CRASHED and not again and not node.exit
-    crashes = _with_crash(node, miss.at) if crashed else node.crashes
-    return replace(node, misses=(*node.misses, miss)[-_KEPT:], crashes=crashes)
-
-
-def _apply_answer(node: Node, answer: Answer) -> Node:
-    if answer.at < node.answered or (node.exit and answer.at < node.exit.at + _OUTLIVES_SECONDS):
-        return node
-    received = answer.at if answer.receiving else node.received
-    well = answer.at if answer.role is Role.PRIMARY else node.streamed
-    # A server that answers again after a silence may accept clients again: earlier refusals no longer count.
-    refused = () if node.exit or node.misses else node.refusals
-    settled = node.attempts and well - node.attempts[-1] > scaled(SETTLED_SECONDS)
-    return replace(
-        node,
-        role=answer.role,
-        timeline=answer.timeline,
-        answered=answer.at,
-        heard=max(node.heard, answer.at),
-        received=received,
-        receivers=answer.receivers,
-        misses=(),
-        refusals=refused,
-        exit=None,
-        attempts=() if settled else node.attempts,
-    )
-
-
-def _with_crash(node: Node, at: float) -> tuple[float, ...]:
-    """The crashes of a primary. An exit and a server that is starting up, within one second, are one crash."""
-    if node.role is not Role.PRIMARY:
-        return node.crashes
-    kept = tuple(crash for crash in node.crashes if at - crash <= CRASH_LOOP_SECONDS)
-    return kept if kept and at - kept[-1] < 1.0 else (*kept, at)
 
 
 @dataclass(frozen=True, slots=True)
@@ -335,11 +205,10 @@ class WalPosition:
 
     @property
     def document(self) -> Mapping[str, Any]:
-        """For JSON."""
         return {"node": self.node, "system": self.system, "timeline": self.timeline, "lsn": str(self.lsn)}
 
     def lost_since(self, before: "WalPosition | None") -> str | None:
-        """The WAL that a primary had and has lost; None if it has lost none. A promotion begins another timeline.
+        """A description of the WAL that the primary has lost, or None. A promotion starts another timeline.
 
         >>> before = WalPosition("db1", "7", 2, Lsn(48))
         >>> WalPosition("db1", "7", 2, Lsn(16)).lost_since(before)
@@ -359,3 +228,144 @@ class WalPosition:
             f"flushed up to {before.lsn} on timeline {self.timeline}, recovered only up to {self.lsn}: "
             f"{before.lsn - self.lsn} bytes of WAL and their commits are lost"
         )
+
+
+def apply(view: View, observation: Observation) -> View:
+    """The view after one more observation. An observation older than what is known changes nothing."""
+    match observation:
+        case Tick(at, late):
+            return _reset_evidence(view, at) if late > STALL_SECONDS else view
+        case FailedOver():
+            return _apply_failover(view, observation)
+        case TidyStarted() | TidyDone():
+            return _apply_cleanup(view, observation)
+        case Exit(name, _, _):
+            pass
+        case _:
+            name = observation.node
+    if name not in view.nodes:
+        return view
+    node = view.nodes[name]
+    if isinstance(observation, Exit) and view.tidied and view.tidied[0] == name:
+        view = replace(view, tidied=None)  # it may recover without some of its WAL
+    if (
+        isinstance(observation, Exit) and observation.at < view.watched_since + _LATE_SECONDS
+    ):  # it may have restarted since then
+        return replace(view, nodes={**view.nodes, name: replace(node, look=None)})
+    nodes = {**view.nodes, name: _apply_to_node(node, observation)}
+    return replace(view, nodes=_mark_streaming(nodes, observation.at) if isinstance(observation, Answer) else nodes)
+
+
+def _mark_streaming(nodes: Mapping[str, Node], at: float) -> Mapping[str, Node]:
+    """A standby streams if the primary reports that it sends to it, and the standby reports that it receives.
+
+    A connected WAL receiver alone proves little: its upstream may be another standby, or refuse it again and again.
+    """
+    marked = dict(nodes)
+    for primary in nodes.values():
+        if primary.role is not Role.PRIMARY or at - primary.answered > _FRESH_SECONDS:
+            continue
+        for name in primary.receivers & nodes.keys():
+            if at - nodes[name].received <= _FRESH_SECONDS and nodes[name].role is Role.STANDBY:
+                marked[name] = replace(nodes[name], streamed=at, source=primary.name)
+    return marked
+
+
+def _apply_cleanup(view: View, observation: TidyStarted | TidyDone) -> View:
+    if isinstance(observation, TidyStarted):
+        return replace(view, tidy_attempts=(*view.tidy_attempts, observation.at)[-_MAX_ENTRIES:])
+    return replace(view, tidied=(observation.node, observation.timeline), tidy_attempts=())
+
+
+def _reset_evidence(view: View, now: float) -> View:
+    """Forget missed probes, exits and crashes: only what is observed from now on counts."""
+    nodes = {n: replace(it, misses=(), refusals=(), exit=None, look=None, crashes=()) for n, it in view.nodes.items()}
+    return replace(view, nodes=nodes, watched_since=now)
+
+
+def _apply_failover(view: View, observation: FailedOver) -> View:
+    if not observation.promoted:  # clean up the partial failover, even if the primary stays the same
+        failures = (*view.failures, observation.at)[-_MAX_ENTRIES:]
+        return replace(view, failures=failures, candidate_verified=observation.candidate_verified, tidied=None)
+    # Until the new primary answers, its answers from before the promotion no longer count.
+    node, newest = view.nodes[observation.promoted], max(node.timeline for node in view.nodes.values())
+    primary = replace(
+        node,
+        role=Role.PRIMARY,
+        timeline=newest,
+        answered=observation.at,
+        alive_at=observation.at,
+        misses=(),
+        refusals=(),
+        exit=None,
+    )
+    known = {**view.nodes, observation.promoted: primary}
+    nodes = {name: replace(each, crashes=()) for name, each in known.items()}
+    return replace(view, failures=(), candidate_verified=False, nodes=nodes)
+
+
+def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Look | Exit | BringBackStarted) -> Node:
+    match observation:
+        case Answer():
+            return _apply_answer(node, observation)
+        case ClientAccepted():
+            return replace(node, refusals=())
+        case Miss():
+            return _apply_miss(node, observation)
+        case Look():
+            since = observation.at if node.lost_wal_since is None else node.lost_wal_since
+            inspected = replace(
+                node, look=observation, lost_wal_since=since if observation.waits_for_lost_wal else None
+            )
+            outdated = observation.fenced and observation.at > node.answered
+            return replace(inspected, role=None, crashes=()) if outdated else inspected
+        case Exit():
+            old = observation.at + _OUTLIVES_SECONDS < node.answered
+            return node if old else replace(node, exit=observation, crashes=_with_crash(node, observation.at))
+        case BringBackStarted():
+            return replace(node, attempts=(*node.attempts, observation.at)[-_MAX_ENTRIES:])
+
+
+def _apply_miss(node: Node, miss: Miss) -> Node:
+    if miss.kind in {NoAnswer.DENIED, NoAnswer.PAUSED, NoAnswer.STARVED}:  # no free connection, a snapshot: no failure
+        return replace(node, misses=(), refusals=(), alive_at=max(node.alive_at, miss.at))
+    if miss.new_client:
+        return replace(node, refusals=(*node.refusals, miss)[-_MAX_ENTRIES:])
+    if miss.at < node.answered:
+        return node
+    # A crash restart may be over before a probe sees it: then the lost connection is the only sign.
+    again = any(before.kind in _CRASHED for before in node.misses)
+    crashed = miss.kind in _CRASHED and not again and not node.exit
+    crashes = _with_crash(node, miss.at) if crashed else node.crashes
+    return replace(node, misses=(*node.misses, miss)[-_MAX_ENTRIES:], crashes=crashes)
+
+
+def _apply_answer(node: Node, answer: Answer) -> Node:
+    if answer.at < node.answered or (node.exit and answer.at < node.exit.at + _OUTLIVES_SECONDS):
+        return node
+    received = answer.at if answer.receiving else node.received
+    healthy_at = answer.at if answer.role is Role.PRIMARY else node.streamed
+    # A server that answers again after a silence may accept clients again: earlier refusals no longer count.
+    refused = () if node.exit or node.misses else node.refusals
+    settled = node.attempts and healthy_at - node.attempts[-1] > scaled(SETTLED_SECONDS)
+    return replace(
+        node,
+        role=answer.role,
+        timeline=answer.timeline,
+        answered=answer.at,
+        alive_at=max(node.alive_at, answer.at),
+        received=received,
+        receivers=answer.receivers,
+        misses=(),
+        refusals=refused,
+        exit=None,
+        attempts=() if settled else node.attempts,
+    )
+
+
+def _with_crash(node: Node, at: float) -> tuple[float, ...]:
+    """The crashes of a primary. An exit and a server that is starting up, within one second, are one crash."""
+    if node.role is not Role.PRIMARY:
+        return node.crashes
+    kept = tuple(crash for crash in node.crashes if at - crash <= CRASH_LOOP_SECONDS)
+    return kept if kept and at - kept[-1] < 1.0 else (*kept, at)

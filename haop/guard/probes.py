@@ -1,7 +1,7 @@
-"""The guard's probes, each in a thread of its own: a persistent connection to each node, new ones, exits, stops.
+"""The guard's probes, one thread each: persistent and new connections to each node, exits, stopped processes.
 
-One more for each node keeps a session ready for its promotion. No thread ends before the guard does: after an error it
-reports the problem, and starts again.
+Another thread per node keeps a spare session ready for its promotion. No thread exits before the guard does: after an
+error it reports the problem and restarts.
 """
 
 import json
@@ -20,7 +20,7 @@ from psycopg import pq
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation
-from haop.guard.problems import Problems, described, run_supervised
+from haop.guard.problems import Problems, describe_error, run_supervised
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
@@ -32,26 +32,26 @@ if TYPE_CHECKING:
 
     from haop.model.service import Exit
 
-PACE_SECONDS = 0.5
+_PROBE_SECONDS = 0.5
 _CONNECT_SECONDS = 5.0
-_STOPS_SECONDS = 0.1  # between two looks at whether a primary's processes are stopped
-_ASLEEP_SECONDS = 0.5
-# A server that has just gone may be back in a moment, so it is polled quickly at first, and slowly later.
-_AGAIN_SECONDS, _QUICKLY_SECONDS = 0.1, 10.0
-_RETURN_SECONDS = 1.0
+_STOPS_SECONDS = 0.1  # between two checks for stopped processes of a primary
+_SUSPENDED_SECONDS = 0.5
+# A server that has just failed may be back in a moment, so it is polled quickly at first, and slowly later.
+_FAST_RETRY_SECONDS, _FAST_RETRY_WINDOW_SECONDS = 0.1, 10.0
+_RETRY_SECONDS = 1.0
 _RUNTIME_SECONDS = 10.0  # between two checks of a runtime that works
 
 
 class Probes:
-    """Every observation of the threads is news for the guard, except an unchanged answer of a healthy server."""
+    """The probe threads. Each observation wakes the guard, except an unchanged answer of a healthy server."""
 
     def __init__(self, cluster: Cluster, until: threading.Event, problems: Problems) -> None:
         self._observed: deque[Observation] = deque()
         # Not a SimpleQueue: its get() can wait for ever if a signal interrupts it after the timeout, as in a guard that
-        # was suspended (SIGSTOP) and is then told to end.
-        self._is_new = threading.Event()
-        self._reasons: dict[tuple[str, float], str] = {}  # of ends that were told without
-        self.sync_state: dict[str, str] = {}  # per primary: whom it waits for and who streams, for comparison only
+        # was suspended (SIGSTOP) and then gets SIGTERM.
+        self._wakeup = threading.Event()
+        self._reasons: dict[tuple[str, float], str] = {}  # exit reasons that arrived after their exit event
+        self.sync_state: dict[str, str] = {}  # per primary: its synchronous and streaming standbys; only compared
         self._progress: dict[str, FlushProgress] = {}  # per primary
         self.runtime_problem: str | None = None  # why the guard could not fence or start a node
         self._answered = 0.0  # when any server last answered
@@ -59,26 +59,26 @@ class Probes:
         self._cluster = cluster
         self._until = until
         self._primaries: set[str] = set()
-        self._standbys: set[str] = set()  # that have answered the last probe
+        self._standbys: set[str] = set()  # standbys that answered the last probe
         self._standby_changed: dict[str, threading.Event] = {}
 
     def news(self, seconds: float) -> "Iterator[Observation]":
-        """The observations in order: as soon as there is news, or whatever there is after so many seconds."""
-        self._is_new.wait(seconds)
-        self._is_new.clear()
+        """Yield the queued observations in order, after waiting up to `seconds` for one that wakes the guard."""
+        self._wakeup.wait(seconds)
+        self._wakeup.clear()
         while self._observed:
             yield self._observed.popleft()
 
     def unconfirmed_seconds(self, primary: str) -> "Mapping[str, float]":
-        """For how many seconds each standby has not confirmed what that primary has written."""
+        """Per standby, the seconds for which it has not confirmed the WAL of `primary`."""
         return self._progress[primary].unconfirmed_seconds if primary in self._progress else {}
 
-    def reason(self, ended: "Exit") -> str:
-        """Why a node has ended, as far as the runtime has told it by now."""
-        return self._reasons.get((ended.service, ended.at), ended.how)
+    def reason(self, event: "Exit") -> str:
+        """The latest reason that the runtime has reported for this exit."""
+        return self._reasons.get((event.service, event.at), event.how)
 
     def start(self) -> None:
-        """Start the threads. They end soon after the event is set; the process need not wait for them."""
+        """Start the threads. They exit soon after the event is set; the process need not join them."""
         names = [node.name for node in self._cluster.project.spec.nodes]
         threads: dict[str, Callable[[], None]] = {
             "exit events": partial(self._watch_exits, names),
@@ -90,7 +90,7 @@ class Probes:
             threads |= {
                 f"probes of {name}": partial(self._poll, name),
                 f"connections to {name}": partial(self._connect, name),
-                f"session on {name}": partial(self._stand_by, name),
+                f"session on {name}": partial(self._keep_spare_session, name),
             }
         for thread, work in threads.items():
             run_supervised(thread, work, self._until, self._problems)
@@ -105,16 +105,16 @@ class Probes:
                         self._publish(event)
             except HaopError as error:  # Docker may be restarting
                 self._problems.report("runtime", error.message)
-                self._until.wait(_RETURN_SECONDS)
+                self._until.wait(_RETRY_SECONDS)
 
     def _watch_runtime(self, names: list[str]) -> None:
-        """While all servers answer, nothing else would show that the guard asks the wrong Docker, or none.
+        """Detect a wrong or unreachable Docker daemon, which nothing else reveals while all servers answer.
 
-        A problem counts when it is found twice in a row: the nodes may have started or stopped between two questions.
+        A problem counts when it is found twice in a row: the nodes may have started or stopped between two checks.
         """
         problem: str | None = None
         checked = False  # while a server answered
-        while not self._until.wait(_RETURN_SECONDS if problem or not checked else _RUNTIME_SECONDS):
+        while not self._until.wait(_RETRY_SECONDS if problem or not checked else _RUNTIME_SECONDS):
             checked = bool(self._answered)
             before, problem = problem, self._check_runtime(names)
             self.runtime_problem = problem if before else None
@@ -125,27 +125,27 @@ class Probes:
 
     def _check_runtime(self, names: list[str]) -> str | None:
         runtime = self._cluster.runtime
-        answering = time.monotonic() - self._answered < 2 * PACE_SECONDS
+        answering = time.monotonic() - self._answered < 2 * _PROBE_SECONDS
         try:
             if not self._cluster.deployment.in_containers:
                 runtime.psql()  # fails without PostgreSQL's programs
             running = any(runtime.state(name).state in {State.RUNNING, State.PAUSED} for name in names)
         except (HaopError, OSError) as error:
-            return described(error)
+            return describe_error(error)
         if running or not answering:
             return None
         where = "the guard's Docker" if self._cluster.deployment.in_containers else "the project's folder"
         return f"the servers answer, but {where} has no running node"
 
     def _watch_stops(self) -> None:
-        """Whose processes are all stopped cannot answer: `guard.stopped_after` decides then, not its silence."""
+        """Detect a primary whose processes are all stopped: `guard.stopped_after` then applies, not missed probes."""
         stopped: dict[str, float] = {}  # for how many seconds
         limit = self._cluster.project.spec.guard.stopped_after_seconds
         now, pause = time.monotonic(), _STOPS_SECONDS
         while not self._until.wait(pause):
             before, now = now, time.monotonic()
-            if now - before > _ASLEEP_SECONDS:
-                continue  # this process was stopped, too: somebody stops the whole machine
+            if now - before > _SUSPENDED_SECONDS:
+                continue  # the guard was stopped too: the whole machine was suspended
             frozen = filter(self._cluster.runtime.frozen, tuple(self._primaries))
             stopped = {name: stopped[name] + now - before if name in stopped else 0.0 for name in frozen}
             for name, seconds in stopped.items():
@@ -159,47 +159,49 @@ class Probes:
         with ProbeConnection(endpoint, login) as server:
             while not self._until.is_set():
                 try:
-                    pulse = server.ask(PACE_SECONDS)
+                    result = server.ask(_PROBE_SECONDS)
                 except Unanswered as error:
                     self._missed(name, error.kind, error.message)
-                    quickly = error.kind is not NoAnswer.DENIED and time.monotonic() - answered < _QUICKLY_SECONDS
-                    self._until.wait(_AGAIN_SECONDS if quickly else _RETURN_SECONDS)
+                    quickly = (
+                        error.kind is not NoAnswer.DENIED and time.monotonic() - answered < _FAST_RETRY_WINDOW_SECONDS
+                    )
+                    self._until.wait(_FAST_RETRY_SECONDS if quickly else _RETRY_SECONDS)
                     continue
-                if pulse is None:
+                if result is None:
                     self._missed(name, NoAnswer.SILENT, str(NoAnswer.SILENT))
                     continue
                 self._problems.clear(name)
-                standby = pulse.role is Role.STANDBY
+                standby = result.role is Role.STANDBY
                 (self._primaries.discard if standby else self._primaries.add)(name)
                 self._note_standby(name, answers=standby)
-                self.sync_state[name] = pulse.confirming
-                if pulse.flushed:
+                self.sync_state[name] = result.sync_state
+                if result.flushed:
                     progress = self._progress.get(name)
-                    self._progress[name] = advance(progress, time.monotonic(), pulse.flushed, pulse.receivers)
-                receiving, receivers = standby and pulse.timeline > 0, frozenset(pulse.receivers)
-                answered, before, state = time.monotonic(), state, (pulse.role, pulse.timeline, receivers)
+                    self._progress[name] = advance(progress, time.monotonic(), result.flushed, result.receivers)
+                receiving, receivers = standby and result.timeline > 0, frozenset(result.receivers)
+                answered, before, state = time.monotonic(), state, (result.role, result.timeline, receivers)
                 self._answered = answered
-                answer = Answer(name, answered, pulse.role, pulse.timeline, receiving, receivers, pulse.flushed)
-                self._publish(answer, news=state != before)
-                self._until.wait(PACE_SECONDS)
+                answer = Answer(name, answered, result.role, result.timeline, receiving, receivers, result.flushed)
+                self._publish(answer, wake=state != before)
+                self._until.wait(_PROBE_SECONDS)
 
     def _missed(self, name: str, kind: NoAnswer, why: str) -> None:
         self._note_standby(name, answers=False)
         self._problems.report(name, why)
         self._publish(Miss(name, time.monotonic(), kind, why))
 
-    def _publish(self, seen: Observation, *, news: bool = True) -> None:
-        self._observed.append(seen)
-        if news:
-            self._is_new.set()
+    def _publish(self, observation: Observation, *, wake: bool = True) -> None:
+        self._observed.append(observation)
+        if wake:
+            self._wakeup.set()
 
     def _note_standby(self, name: str, *, answers: bool) -> None:
         if answers != (name in self._standbys):
             (self._standbys.add if answers else self._standbys.discard)(name)
             self._standby_changed[name].set()
 
-    def _stand_by(self, name: str) -> None:
-        """After a missed probe the session is given up: it may hang, and a failover with it."""
+    def _keep_spare_session(self, name: str) -> None:
+        """Keep a spare session on a standby. Close it after a missed probe: a hung session would block a failover."""
         keeper, changed = self._cluster.engine.keeper, self._standby_changed[name]
         assert keeper
         while not self._until.is_set():
@@ -209,7 +211,7 @@ class Probes:
         keeper.stand_by(name, candidate=False)
 
     def _connect(self, name: str) -> None:
-        """Only to a primary: a standby that refuses connections is no reason to act."""
+        """Probe with new connections; only a primary, because a standby that refuses them is no reason to act."""
         endpoint, login = self._cluster.runtime.endpoint(name), self._cluster.accounts.admin
         pause = _CONNECT_SECONDS
         while not self._until.wait(pause):
@@ -218,11 +220,11 @@ class Probes:
             try:
                 try_connect(endpoint, login)
             except Unanswered as error:
-                pause = _RETURN_SECONDS
+                pause = _RETRY_SECONDS
                 self._publish(Miss(name, time.monotonic(), error.kind, error.message, new_client=True))
             else:
                 pause = _CONNECT_SECONDS
-                self._publish(ClientAccepted(name, time.monotonic()), news=False)
+                self._publish(ClientAccepted(name, time.monotonic()), wake=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,7 +238,7 @@ class FlushProgress:
 
     @property
     def unconfirmed_seconds(self) -> Mapping[str, float]:
-        """For how many seconds each standby has not kept up, until the last report."""
+        """Per standby, the seconds for which it had not kept up at the last report."""
         return {name: self.at - kept_up for name, kept_up in self.kept_up_at.items()}
 
 
@@ -246,8 +248,8 @@ def advance(before: FlushProgress | None, at: float, flushed: Lsn, standby_flush
     A standby keeps up if it has flushed what the primary had at the last report, or more than it had itself at that
     time. A stopped WAL sender, or a cut network, still looks like streaming for a while, and does neither.
 
-    >>> begun = advance(None, 0.0, Lsn(10), {"db2": Lsn(10), "db3": Lsn(5)})
-    >>> later = advance(begun, 0.5, Lsn(20), {"db2": Lsn(10), "db3": Lsn(6)})
+    >>> first = advance(None, 0.0, Lsn(10), {"db2": Lsn(10), "db3": Lsn(5)})
+    >>> later = advance(first, 0.5, Lsn(20), {"db2": Lsn(10), "db3": Lsn(6)})
     >>> later.unconfirmed_seconds, advance(later, 1.0, Lsn(20), {"db2": Lsn(10)}).unconfirmed_seconds
     ({'db2': 0.0, 'db3': 0.0}, {'db2': 0.5, 'db3': 0.5})
     """
@@ -261,12 +263,12 @@ def advance(before: FlushProgress | None, at: float, flushed: Lsn, standby_flush
 
 
 @dataclass(frozen=True, slots=True)
-class Pulse:
+class ProbeResult:
     """The answer of a running server to a probe."""
 
     role: Role
     timeline: int  # of a standby: the timeline that it streams; 0 if it does not stream
-    confirming: str  # of a primary: synchronous standbys and streams; only to detect changes
+    sync_state: str  # of a primary: synchronous standbys and streams; only to detect changes
     receivers: Mapping[str, Lsn] = field(default_factory=dict)  # of a primary: the flush position of each receiver
     flushed: Lsn | None = None  # of a primary: its own flush position
 
@@ -277,9 +279,9 @@ class ProbeConnection:
     def __init__(self, endpoint: Endpoint, login: Login) -> None:
         self._endpoint = endpoint
         self._login = login
-        self._link: BoundedConnection | None = None
+        self._connection: BoundedConnection | None = None
         self._waiting = False
-        self._question = b""
+        self._statement = b""
 
     def __enter__(self) -> Self:
         return self
@@ -289,28 +291,28 @@ class ProbeConnection:
 
     def close(self) -> None:
         """Close the connection; a pending answer is dropped."""
-        if self._link is not None:
-            self._link.close()
-        self._link, self._waiting = None, False
+        if self._connection is not None:
+            self._connection.close()
+        self._connection, self._waiting = None, False
 
-    def ask(self, seconds: float) -> Pulse | None:
-        """Send a probe, unless one is still pending, and wait that long for the answer; None if it is still pending.
+    def ask(self, seconds: float) -> ProbeResult | None:
+        """Send a probe, unless one is pending, and wait up to `seconds` for the result; None if it is still pending.
 
         Raises:
             Unanswered: the connection failed; the next call opens a new one.
         """
         try:
-            if self._link is None:
-                self._link = opened(self._endpoint, self._login, name="haop guard")
-                self._question = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
+            if self._connection is None:
+                self._connection = opened(self._endpoint, self._login, name="haop guard")
+                self._statement = f"PREPARE pulse AS {query('guard/result')}; EXECUTE pulse".encode()
             if not self._waiting:
-                self._link.pgconn.send_query(self._question)
-                self._question, self._waiting = b"EXECUTE pulse", True  # planned once: that is most of the cost
-            if not _arrived(self._link.pgconn, seconds):
+                self._connection.pgconn.send_query(self._statement)
+                self._statement, self._waiting = b"EXECUTE pulse", True  # planned once: that is most of the cost
+            if not _arrived(self._connection.pgconn, seconds):
                 return None
-            answers = [*iter(self._link.pgconn.get_result, None)]
+            answers = [*iter(self._connection.pgconn.get_result, None)]
             self._waiting = False
-            return _pulse(next((each for each in answers if each.status != pq.ExecStatus.COMMAND_OK), None))
+            return _probe_result(next((each for each in answers if each.status != pq.ExecStatus.COMMAND_OK), None))
         except psycopg.Error as error:
             self.close()
             raise failed(error) from error
@@ -325,15 +327,15 @@ def try_connect(endpoint: Endpoint, login: Login) -> None:
     Raises:
         Unanswered: the server refused the connection or did not answer.
     """
-    with opened(endpoint, login, name="haop guard") as link:
+    with opened(endpoint, login, name="haop guard") as connection:
         try:
-            link.execute("SELECT 1")
+            connection.execute("SELECT 1")
         except psycopg.Error as error:
             raise failed(error) from error
 
 
 def _arrived(connection: pq.abc.PGconn, seconds: float) -> bool:
-    """Whether the complete answer arrives within that many seconds."""
+    """Whether the complete result arrives within `seconds`."""
     poller, deadline = select.poll(), time.monotonic() + seconds
     poller.register(connection.socket, select.POLLIN)
     while poller.poll(max(0.0, deadline - time.monotonic()) * 1000):
@@ -343,17 +345,17 @@ def _arrived(connection: pq.abc.PGconn, seconds: float) -> bool:
     return False
 
 
-def _pulse(found: pq.abc.PGresult | None) -> Pulse:
+def _probe_result(found: pq.abc.PGresult | None) -> ProbeResult:
     if found is None or found.status != pq.ExecStatus.TUPLES_OK:
         state = found.error_field(pq.DiagnosticField.SQLSTATE) if found else None
         message = found.error_message.decode(errors="replace").strip() if found else "no error message"
         code = state.decode() if state else None
         raise Unanswered(ended(code), message, code)
-    return _read(*((found.get_value(0, column) or b"").decode(errors="replace") for column in range(5)))
+    return _parse_row(*((found.get_value(0, column) or b"").decode(errors="replace") for column in range(5)))
 
 
-@lru_cache(maxsize=8)  # an idle server says the same again and again
-def _read(recovering: str, timeline: str, confirming: str, receivers: str, flushed: str) -> Pulse:
+@lru_cache(maxsize=8)  # an idle server returns the same row every time
+def _parse_row(recovering: str, timeline: str, sync_state: str, receivers: str, flushed: str) -> ProbeResult:
     role = Role.STANDBY if recovering == "t" else Role.PRIMARY
     reached = {name: Lsn.parse(lsn) for name, lsn in json.loads(receivers or "{}").items()}
-    return Pulse(role, int(timeline or 0), confirming, reached, Lsn.parse(flushed) if flushed else None)
+    return ProbeResult(role, int(timeline or 0), sync_state, reached, Lsn.parse(flushed) if flushed else None)

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from haop.errors import HaopError
 
 _LOG = logging.getLogger(__name__)
-_SAME_SECONDS = 300.0
-# A problem that persists is reported again within so long.
-_LASTS_SECONDS = 15.0
-_KEPT = 256
-_SHORTEST_PAUSE, _LONGEST_PAUSE, _WELL_SECONDS = 0.1, 30.0, 60.0
+_LOG_INTERVAL_SECONDS = 300.0
+# A problem that persists is reported again within this time.
+_TTL_SECONDS = 15.0
+_MAX_ENTRIES = 256
+_MIN_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS, _HEALTHY_SECONDS = 0.1, 30.0, 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,32 +30,31 @@ class Problems:
         self._logged: dict[str, float] = {}
         self._lock = threading.Lock()
 
-    def report(self, subject: str, why: str, *, lasts: float = _LASTS_SECONDS) -> bool:
+    def report(self, subject: str, why: str, *, ttl: float = _TTL_SECONDS) -> bool:
         """Remember a problem. Returns whether to log it: it is new, or was logged long ago."""
         now, key = time.monotonic(), f"{subject}: {why}"
         with self._lock:
-            self._current[subject] = _Problem(why, now + lasts)
-            if now - self._logged.get(key, -_SAME_SECONDS) < _SAME_SECONDS:
+            self._current[subject] = _Problem(why, now + ttl)
+            if now - self._logged.get(key, -_LOG_INTERVAL_SECONDS) < _LOG_INTERVAL_SECONDS:
                 return False
-            if len(self._logged) >= _KEPT:
+            if len(self._logged) >= _MAX_ENTRIES:
                 self._logged.clear()
             self._logged[key] = now
         return True
 
     def clear(self, subject: str) -> None:
-        """Forget the problem of this subject: it is over."""
         with self._lock:
             self._current.pop(subject, None)
 
     def current(self) -> list[str]:
-        """The current problems, a line each."""
+        """The current problems, one line each."""
         now = time.monotonic()
         with self._lock:
             self._current = {subject: problem for subject, problem in self._current.items() if problem.until > now}
             return [f"{subject}: {problem.why}" for subject, problem in sorted(self._current.items())]
 
 
-def described(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """The error in one line."""
     if isinstance(error, HaopError):
         return error.message
@@ -64,27 +63,27 @@ def described(error: Exception) -> str:
     return f"{type(error).__name__}: {' '.join(str(error).split())[:300]}"
 
 
-def expected(error: Exception) -> bool:
-    """Whether its one line is enough; else the traceback is logged, too."""
+def is_expected(error: Exception) -> bool:
+    """Whether one log line is enough for this error; otherwise the traceback is logged too."""
     return isinstance(error, HaopError | OSError)
 
 
 def run_supervised(name: str, work: Callable[[], None], until: threading.Event, problems: Problems) -> threading.Thread:
-    """Run `work` in a thread until the event is set. After an error it starts again, after a growing pause."""
+    """Run `work` in a thread until the event is set. After an error, restart it with exponential backoff."""
 
     def run() -> None:
         failures = 0
         while not until.is_set():
-            begun, pause = time.monotonic(), _SHORTEST_PAUSE
+            started_at, pause = time.monotonic(), _MIN_BACKOFF_SECONDS
             try:
                 work()
-            except Exception as error:  # noqa: BLE001 - the guard must go on watching after any error
-                if time.monotonic() - begun > _WELL_SECONDS:
+            except Exception as error:  # noqa: BLE001 - the guard must survive any error
+                if time.monotonic() - started_at > _HEALTHY_SECONDS:
                     failures = 0
                 failures += 1
-                pause = min(_SHORTEST_PAUSE * 2**failures, _LONGEST_PAUSE)
-                if problems.report(name, described(error), lasts=pause + _LASTS_SECONDS):
-                    _LOG.warning("%s: %s", name, described(error), exc_info=None if expected(error) else error)
+                pause = min(_MIN_BACKOFF_SECONDS * 2**failures, _MAX_BACKOFF_SECONDS)
+                if problems.report(name, describe_error(error), ttl=pause + _TTL_SECONDS):
+                    _LOG.warning("%s: %s", name, describe_error(error), exc_info=None if is_expected(error) else error)
             until.wait(pause)
 
     thread = threading.Thread(target=run, name=name, daemon=True)

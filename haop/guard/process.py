@@ -1,4 +1,4 @@
-"""The process of the guard: at most one per project, in the background, in a session of its own."""
+"""The guard process: its lock, status file, start and stop. At most one runs per project, in its own session."""
 
 import hashlib
 import json
@@ -22,12 +22,12 @@ from haop.system.priority import Priority
 from haop.system.programs import spawn
 from haop.system.waiting import wait_until
 
-# What an idle guard reports. It does so every five seconds; an act may take much longer.
-WATCHES = "watches"
+# The status of an idle guard, written every five seconds; an action may take much longer.
+IDLE = "watches"
 STALLED_SECONDS = 20.0
-_START_SECONDS, _END_SECONDS = 30.0, 60.0
+_START_SECONDS, _STOP_SECONDS = 30.0, 60.0
 _LOG_LIMIT = 2**20
-_ORDINARY = Priority()
+_DEFAULT_PRIORITY = Priority()
 _PACKAGE = Path(haop.__file__).parent
 
 # Not the whole environment: the guard outlives the shell, and has no use for that shell's other secrets.
@@ -76,7 +76,7 @@ class GuardProcess:
     modified: int = 0  # the last change of that code before the guard started, in nanoseconds since 1970
     boot: str = ""  # the boot that `began` is counted from
     began: float = 0.0
-    priority: Priority = _ORDINARY
+    priority: Priority = _DEFAULT_PRIORITY
 
 
 class GuardLock:
@@ -107,13 +107,12 @@ class GuardLock:
         return (self._lock is not None and self._lock.is_current()) or self.acquire()
 
     def release(self) -> None:
-        """Give the lock back."""
         self._opened.close()
 
 
 @contextmanager
-def hold_lock(project: Project, priority: Priority = _ORDINARY) -> Iterator[GuardLock]:
-    """This process is the guard while the context is open.
+def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Iterator[GuardLock]:
+    """Hold the guard lock while the context is open.
 
     Raises:
         Refused: another guard is running.
@@ -163,7 +162,7 @@ def running_guard(project: Project) -> GuardProcess | None:
 
 
 def write_status(project: Project, status: Mapping[str, Any]) -> None:
-    """For the guard: write what it is doing, and that it is alive.
+    """Write the guard's current activity and its heartbeat.
 
     Raises:
         OSError: the file cannot be written.
@@ -179,10 +178,10 @@ def write_status(project: Project, status: Mapping[str, Any]) -> None:
     state_file.write(_status_file(project), json.dumps(document), durable=False)
 
 
-def status_of(project: Project, there: GuardProcess) -> Mapping[str, Any]:
+def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
     """The last status of this guard; empty if it has written none yet."""
     document = last_status(project)
-    return document if document.get("pid") == there.pid else {}
+    return document if document.get("pid") == guard.pid else {}
 
 
 def last_status(project: Project) -> Mapping[str, Any]:
@@ -194,38 +193,38 @@ def last_status(project: Project) -> Mapping[str, Any]:
     return document if isinstance(document, dict) else {}
 
 
-def stalled(project: Project, there: GuardProcess) -> str | None:
+def stalled(project: Project, guard: GuardProcess) -> str | None:
     """Why a running guard does not work; None if it works."""
-    if pids.is_stopped(there.pid):
-        return f"process {there.pid} is stopped by a signal"
-    status, now = status_of(project, there), moment()
-    boot, beat = (status["boot"], status["beat"]) if "beat" in status else (there.boot, there.began)
+    if pids.is_stopped(guard.pid):
+        return f"process {guard.pid} is stopped by a signal"
+    status, now = status_of(project, guard), moment()
+    boot, beat = (status["boot"], status["beat"]) if "beat" in status else (guard.boot, guard.began)
     silent = now.seconds - float(beat)
-    if boot == now.boot and silent > STALLED_SECONDS and status.get("doing", WATCHES) == WATCHES:
-        return f"process {there.pid} has not reported for {silent:.0f} s"
+    if boot == now.boot and silent > STALLED_SECONDS and status.get("doing", IDLE) == IDLE:
+        return f"process {guard.pid} has not reported for {silent:.0f} s"
     return None
 
 
-def runtime_problem(project: Project, there: GuardProcess) -> str | None:
+def runtime_problem(project: Project, guard: GuardProcess) -> str | None:
     """Why a running guard cannot fence or start the nodes; None if it has found no such problem."""
-    problem = status_of(project, there).get("runtime_problem")
+    problem = status_of(project, guard).get("runtime_problem")
     return str(problem) if problem else None
 
 
-def works(project: Project, there: GuardProcess) -> bool:
+def works(project: Project, guard: GuardProcess) -> bool:
     """Whether a running guard could fail over."""
-    return not (stalled(project, there) or runtime_problem(project, there))
+    return not (stalled(project, guard) or runtime_problem(project, guard))
 
 
-def runs_older_code(there: GuardProcess) -> bool:
-    """Whether the guard has a lower version than this process, or the same from files that were replaced since."""
-    if there.version != haop.__version__:
-        return _numbers(there.version) < _numbers(haop.__version__)
-    return there.package == str(_PACKAGE) and there.modified < _modified()
+def runs_older_code(guard: GuardProcess) -> bool:
+    """Whether the guard runs a lower version than this process, or the same version from since-replaced files."""
+    if guard.version != haop.__version__:
+        return _version_tuple(guard.version) < _version_tuple(haop.__version__)
+    return guard.package == str(_PACKAGE) and guard.modified < _modified()
 
 
 def ensure(project: Project) -> GuardProcess | None:
-    """Have a guard running with the current haop.toml and .env; none if haop.toml disables it.
+    """Ensure that a guard runs with the current haop.toml and .env, or that none runs if haop.toml disables it.
 
     Raises:
         HaopError: the guard did not start.
@@ -256,29 +255,29 @@ def ensure(project: Project) -> GuardProcess | None:
     )
 
 
-def is_current(project: Project, there: GuardProcess | None) -> bool:
+def is_current(project: Project, guard: GuardProcess | None) -> bool:
     """Whether the guard runs with the current haop.toml and .env; True if there is no guard."""
-    return there is None or there.runs_with == _digest(project)
+    return guard is None or guard.runs_with == _digest(project)
 
 
 def stop(project: Project) -> GuardProcess | None:
-    """End the guard after its current act; returns the guard that was ended.
+    """Stop the guard after its current action; returns the stopped guard.
 
-    A guard whose lock file was removed is found in the process table, and ended as well.
+    A guard whose lock file was removed is found in the process table, and stopped as well.
 
     Raises:
         DeadlineExceeded: it is still running.
     """
     running = running_guard(project)
-    ending = {running.pid: running.process} if running else {}
+    targets = {running.pid: running.process} if running else {}
     for pid in pids.running(argv(project)[1:], project.root):
-        ending.setdefault(pid, pids.identity(pid))
-    for pid, process in ending.items():
+        targets.setdefault(pid, pids.identity(pid))
+    for pid, process in targets.items():
         pids.signal_to(pid, process, signal.SIGTERM)
         pids.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(
             partial(pids.is_over, pid, process),
-            deadline=_END_SECONDS,
+            deadline=_STOP_SECONDS,
             pause=0.02,
             waiting_for=f"the guard (process {pid}) to end",
             hint=f"see {log(project)}; last resort: kill -9 {pid}",
@@ -296,6 +295,15 @@ def log(project: Project) -> Path:
     return project.state / "guard" / "log"
 
 
+def inherited() -> dict[str, str]:
+    """The environment variables that a guard inherits. Values may be secret, such as a password in a proxy URL."""
+    return {
+        name: str(Path(value).absolute()) if value and name in _PATHS else value
+        for name, value in sorted(os.environ.items())
+        if (name in _INHERITED or name.startswith(_PREFIXES)) and name != _REGISTRY_CREDENTIALS
+    }
+
+
 def _status_file(project: Project) -> Path:
     return project.state / "guard" / "state.json"
 
@@ -306,29 +314,23 @@ def _lock(project: Project) -> Path:
 
 def _digest(project: Project) -> str:
     programs = inherited().get("HAOP_PG_BINDIR", "")
-    parts = [repr((_code(), programs)).encode(), *((project.root / name).read_bytes() for name in (CONFIG, ENV))]
+    parts = [
+        repr((_code_fingerprint(), programs)).encode(),
+        *((project.root / name).read_bytes() for name in (CONFIG, ENV)),
+    ]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _version_tuple(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
 def _modified() -> int:
-    return max(modified for _, _, modified in _code())
+    return max(modified for _, _, modified in _code_fingerprint())
 
 
 @cache
-def _code() -> tuple[tuple[str, int, int], ...]:
+def _code_fingerprint() -> tuple[tuple[str, int, int], ...]:
     """A fingerprint of the installed haop: a guard that outlives an upgrade may miss modules when it needs them."""
     files = [(path.name, path.stat()) for path in sorted(_PACKAGE.rglob("*.py"))]
     return tuple((name, found.st_size, found.st_mtime_ns) for name, found in files)
-
-
-def inherited() -> dict[str, str]:
-    """Those that this process has; values may be secret, as the password in the address of a proxy."""
-    return {
-        name: str(Path(value).absolute()) if value and name in _PATHS else value
-        for name, value in sorted(os.environ.items())
-        if (name in _INHERITED or name.startswith(_PREFIXES)) and name != _REGISTRY_CREDENTIALS
-    }

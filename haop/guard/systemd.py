@@ -20,12 +20,12 @@ from haop.system import privileges, state_file
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
-# Every user can read a unit, so only these are in it. The file beside it has all variables.
+# Every user can read a unit, so it holds only these variables. The environment file has all of them.
 _PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
-# Root's are of no use to the unit's user, and some end with root's login.
-_OF_THE_LOGIN = ("HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR", "TMPDIR", "SSH_AUTH_SOCK")
+# Root's values are useless to the unit's user, and some are valid only during root's login session.
+_LOGIN_VARIABLES = ("HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR", "TMPDIR", "SSH_AUTH_SOCK")
 _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_booted(3))
-_SYSTEM, _USERS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
+_SYSTEM_UNITS, _USER_UNITS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
 _START_SECONDS = 30.0
 
 
@@ -33,7 +33,7 @@ def text(project: Project) -> str:
     """The content of the unit.
 
     Raises:
-        Refused: no guard is to run; or the folder's path or a variable has control characters, which could add lines.
+        Refused: the deployment has no guard; or the path or a variable has control characters, which could add lines.
     """
     if not project.spec.deployment.has_guard:
         raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
@@ -47,18 +47,20 @@ def text(project: Project) -> str:
         "cluster": project.spec.name,
         "container": project.spec.deployment.in_containers,
         "command": " ".join(_quoted(word) for word in process.argv(project)),
-        "system": _system(),
+        "system": _is_system_unit(),
         "environment": [_quoted(f"{name}={variables[name]}") for name in _PUBLIC if variables.get(name)],
         "environment_file": str(_environment_file(project)).replace("%", "%%"),
-        "user": owner.name if _system() and owner else "",
-        "target": "multi-user.target" if _system() else "default.target",
+        "user": owner.name if _is_system_unit() and owner else "",
+        "target": "multi-user.target" if _is_system_unit() else "default.target",
     }
     return rendering.unit(values)
 
 
 def path(project: Project) -> Path:
     """The unit's file: a system unit for root, else a user unit."""
-    return (_SYSTEM if _system() else _USERS.expanduser()) / f"haop-guard-{project.spec.name}.service"
+    return (
+        _SYSTEM_UNITS if _is_system_unit() else _USER_UNITS.expanduser()
+    ) / f"haop-guard-{project.spec.name}.service"
 
 
 def install(project: Project) -> GuardProcess:
@@ -86,15 +88,15 @@ def install(project: Project) -> GuardProcess:
     try:
         _systemctl("daemon-reload")
         if not _active(unit):
-            _end_other(project)
+            _stop_other_guard(project)
         elif changed or _needs_restart(project):
             _systemctl("restart", unit.name)
         _systemctl("enable", "--now", unit.name)
         return wait_until(
-            lambda: _found(project),
+            lambda: _running_guard(project),
             deadline=_START_SECONDS,
             waiting_for="the guard to start",
-            hint=f"systemctl {'' if _system() else '--user '}status {unit.name}",
+            hint=f"systemctl {'' if _is_system_unit() else '--user '}status {unit.name}",
         )
     except HaopError:
         if before is None:
@@ -124,8 +126,8 @@ def uninstall(project: Project) -> Path | None:
 
 def _variables(project: Project) -> dict[str, str]:
     variables = process.inherited()
-    if _system() and privileges.owner(project.root):
-        variables = {name: value for name, value in variables.items() if name not in _OF_THE_LOGIN}
+    if _is_system_unit() and privileges.owner(project.root):
+        variables = {name: value for name, value in variables.items() if name not in _LOGIN_VARIABLES}
     printable = {name: value for name, value in variables.items() if f"{name}{value}".isprintable()}
     if wrong := next((name for name in _PUBLIC if name in variables and name not in printable), None):
         raise Refused(f"the environment variable {wrong!r} contains a control character", hint="change or unset it")
@@ -133,7 +135,7 @@ def _variables(project: Project) -> dict[str, str]:
 
 
 def _environment_file(project: Project) -> Path:
-    """Not in the project's folder: systemd reads it as root, and would follow a link of the folder's owner."""
+    """Outside the project's folder: systemd reads it as root, and would follow a symlink of the folder's owner."""
     return path(project).with_suffix(".env")
 
 
@@ -161,25 +163,25 @@ def _with_checksum(lines: str) -> str:
 
 
 def _needs_restart(project: Project) -> bool:
-    guard = _found(project)
+    guard = _running_guard(project)
     return guard is not None and process.runs_older_code(guard)
 
 
-def _end_other(project: Project) -> None:
+def _stop_other_guard(project: Project) -> None:
     """Stop a guard that was started by `haop up` or by hand; as the owner of the folder if haop runs as root."""
-    if _system() and (owner := privileges.owner(project.root)):
+    if _is_system_unit() and (owner := privileges.owner(project.root)):
         run((sys.executable, "-P", "-m", "haop", "-C", str(project.root), "guard", "stop"), run_as=owner, cwd=Path("/"))
     else:
         process.stop(project)
 
 
-def _found(project: Project) -> GuardProcess | None:
-    owner = privileges.owner(project.root) if _system() else None
+def _running_guard(project: Project) -> GuardProcess | None:
+    owner = privileges.owner(project.root) if _is_system_unit() else None
     with owner.files() if owner else nullcontext():
         return process.running_guard(project)
 
 
-def _system() -> bool:
+def _is_system_unit() -> bool:
     return os.geteuid() == 0
 
 
@@ -196,7 +198,7 @@ def _active(unit: Path) -> bool:
 
 
 def _systemctl(*arguments: str) -> None:
-    run(("systemctl", *(() if _system() else ("--user",)), *arguments))
+    run(("systemctl", *(() if _is_system_unit() else ("--user",)), *arguments))
 
 
 def _quoted(word: str) -> str:

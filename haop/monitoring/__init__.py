@@ -1,1 +1,4 @@
-"""Metrics for Prometheus, and the alerts that they are for."""
+"""Prometheus metrics, notifications and the `[monitoring]` sidecar.
+
+Begin in `metrics.py` for the metrics, or in `notifications.py` for `[notify]`.
+"""

@@ -1,4 +1,4 @@
-"""Prometheus and Alertmanager, which also notice that the guard itself is dead."""
+"""The `[monitoring]` sidecar: Prometheus and Alertmanager, which also detect a dead guard."""
 
 from dataclasses import dataclass
 from pathlib import PurePosixPath
@@ -13,10 +13,10 @@ from haop.model.service import Service, Volume
 from haop.system.files import built, shipped
 
 PORT = 9090
-# Further ports on its host's loopback, from its own on; haop/agent/monitor.py has them, too.
-GATHERED, PORTS = 3, 4  # what the watcher of a host says; how many there are before those of the exporters
-SOCKET = "metrics/socket"  # where the guard answers, in `.haop`
-_USER = "9090"  # that of compose/monitoring/Dockerfile
+# Loopback ports on the sidecar's host, as offsets from `port`; haop/agent/monitor.py uses the same offsets.
+WATCHER_OFFSET, EXPORTER_OFFSET = 3, 4  # the watcher's metrics; the first exporter
+SOCKET = "metrics/socket"  # the guard's metrics socket, relative to `.haop`
+_USER = "9090"  # the user in compose/monitoring/Dockerfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,7 @@ class Monitoring(Sidecar):
     templates: ClassVar[tuple[str, ...]] = ("monitoring.sh",)
 
     port: int = PORT
-    exporter: bool = False  # whether dashboards that people have get what they know
+    exporter: bool = False  # run postgres_exporter, for existing dashboards that need its metrics
     host: str | None = None
     image: str | None = None
 
@@ -52,18 +52,18 @@ class Monitoring(Sidecar):
 
     @property
     def ports(self) -> int:
-        """Those of its programs."""
-        return PORTS + (NODES_AT_MOST if self.exporter else 0)
+        """The number of consecutive ports that the sidecar uses."""
+        return EXPORTER_OFFSET + (NODES_AT_MOST if self.exporter else 0)
 
     def service(self, around: Surroundings) -> Service:
-        """The service; the addresses for alerts are in a file that only it can read."""
+        """The service; the notification URLs are in a file that only it can read."""
         files = {
             f"{self.name}/Dockerfile": shipped("compose") / self.name / "Dockerfile",
             f"{self.name}/alerts.yml": shipped("templates") / "monitoring/alerts.yml",
             **{f"{self.name}/agent/{name}": shipped("agent") / name for name in ("__init__.py", "monitor.py")},
         }
         secrets = {"addresses": around.secrets.get(ADDRESSES, "")}
-        if not around.apart:  # on one machine the guard sends it
+        if not around.apart:  # on one machine the guard sends the heartbeat
             secrets["heartbeat"] = around.secrets.get(HEARTBEAT, "")
             secrets["metrics"] = derived_password(around.secrets["POSTGRES_PASSWORD"], METRICS)
         if self.exporter:
@@ -71,7 +71,7 @@ class Monitoring(Sidecar):
                 "exporter": derived_password(around.secrets["POSTGRES_PASSWORD"], EXPORTER),
                 "ca.crt": around.authority,
             }
-        nodes = (f"{name}={place}" for name, place in zip(around.nodes, around.places, strict=True))
+        nodes = (f"{name}={address}" for name, address in zip(around.nodes, around.places, strict=True))
         return Service(
             name=self.name,
             image=built("haop-monitoring", *files.values()),

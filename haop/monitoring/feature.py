@@ -1,4 +1,4 @@
-"""What monitoring adds to `haop up` and `haop status`."""
+"""Monitoring's hooks for `haop up` and `haop status`."""
 
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
@@ -18,7 +18,7 @@ from haop.system.progress import Progress
 
 class MonitoringFeature(Feature):
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        """Stop a Prometheus that gets no metrics any more: it would raise an alarm."""
+        """Stop an orphaned Prometheus: without metrics it would fire alerts."""
         if Monitoring.name in orphans:
             cluster.runtime.stop(Monitoring.name)
 
@@ -41,7 +41,7 @@ class MonitoringFeature(Feature):
                         roles.ensure_passwords(link, {EXPORTER: password})
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
-        """Whether anybody gets the messages that haop.toml asks for."""
+        """A finding if haop.toml enables notifications but .env has no address."""
         spec = cluster.project.spec
         if not (spec.notify or Monitoring.name in spec.sidecars) or cluster.secrets.values.get(ADDRESSES, "").split():
             return ()
@@ -49,7 +49,7 @@ class MonitoringFeature(Feature):
             Finding(
                 code="nobody-told",
                 severity=Severity.INFO,
-                message=f"alerts reach nobody: .env has no {ADDRESSES}",
+                message=f"no notification address: set {ADDRESSES} in .env",
                 hint=EXAMPLES,
             ),
         )

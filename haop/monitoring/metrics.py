@@ -23,112 +23,112 @@ _WIDTH = 24  # of Grafana's grid
 class Metric:
     """One metric: all its series."""
 
-    name: str  # a counter's ends in _total
+    name: str  # ends in _total for a counter
     help: str
     labels: tuple[str, ...]
     samples: Callable[[Snapshot], Samples]
 
     @property
-    def counts(self) -> bool:
+    def is_counter(self) -> bool:
         """Whether it is a counter, and not a gauge."""
         return self.name.endswith("_total")
 
 
 def _one(value: Callable[[Snapshot], float | None]) -> Callable[[Snapshot], Samples]:
-    return lambda seen: [({}, value(seen))]
+    return lambda snapshot: [({}, value(snapshot))]
 
 
 def _servers(value: Callable[[Server], float | None]) -> Callable[[Snapshot], Samples]:
-    """Of each node that answers."""
-    return lambda seen: (({"node": node.name}, value(node.server)) for node in seen.status.reachable)
+    """One sample per reachable node."""
+    return lambda snapshot: (({"node": node.name}, value(node.server)) for node in snapshot.status.reachable)
 
 
 def _vitals(value: Callable[[Vitals], float]) -> Callable[[Snapshot], Samples]:
-    return lambda seen: (({"node": name}, value(vitals)) for name, vitals in seen.vitals.items())
+    return lambda snapshot: (({"node": name}, value(vitals)) for name, vitals in snapshot.vitals.items())
 
 
 def _standbys(value: Callable[[Snapshot, str], float | None]) -> Callable[[Snapshot], Samples]:
-    """Of each node but the primary, also of one that does not answer."""
+    """One sample per node except the primary, including unreachable nodes."""
 
-    def samples(seen: Snapshot) -> Samples:
-        primary = seen.status.primary
-        others = (node.name for node in seen.status.nodes if node is not primary)
-        return (({"node": name}, value(seen, name)) for name in others)
+    def samples(snapshot: Snapshot) -> Samples:
+        primary = snapshot.status.primary
+        others = (node.name for node in snapshot.status.nodes if node is not primary)
+        return (({"node": name}, value(snapshot, name)) for name in others)
 
     return samples
 
 
-def _lag_bytes(seen: Snapshot, name: str) -> float | None:
-    node = seen.status.node(name)
-    # A delay that was asked for is none.
-    return seen.status.lag_bytes(node) if isinstance(node, Reachable) and not node.server.replay_hold else None
+def _lag_bytes(snapshot: Snapshot, name: str) -> float | None:
+    node = snapshot.status.node(name)
+    # A configured replay delay does not count as lag.
+    return snapshot.status.lag_bytes(node) if isinstance(node, Reachable) and not node.server.replay_hold else None
 
 
 def _lag_seconds(server: Server) -> float | None:
     return server.lag_seconds if server.role is Role.STANDBY else None
 
 
-def _synchronous(seen: Snapshot) -> float | None:
-    if seen.spec.durability is not Durability.SYNC or not seen.status.primary:
+def _synchronous(snapshot: Snapshot) -> float | None:
+    if snapshot.spec.durability is not Durability.SYNC or not snapshot.status.primary:
         return None
-    senders = seen.status.primary.server.senders
+    senders = snapshot.status.primary.server.senders
     standbys = [sender for sender in senders if sender.application_name != ARCHIVE]
     return sum(sender.state == "streaming" and sender.sync_state in {"sync", "quorum"} for sender in standbys)
 
 
 def _slots(value: str) -> Callable[[Snapshot], Samples]:
-    def samples(seen: Snapshot) -> Samples:
-        for node in seen.status.reachable:
+    def samples(snapshot: Snapshot) -> Samples:
+        for node in snapshot.status.reachable:
             for slot in node.server.slots:
                 yield {"node": node.name, "slot": slot.name}, float(getattr(slot, value))
 
     return samples
 
 
-def _failovers(seen: Snapshot) -> Samples:
-    for who in ("guard", "operator"):
+def _failovers(snapshot: Snapshot) -> Samples:
+    for initiator in ("guard", "operator"):
         for outcome in ("done", "failed"):
-            yield {"by": who, "outcome": outcome}, seen.failovers.get((who, outcome), 0)
+            yield {"by": initiator, "outcome": outcome}, snapshot.failovers.get((initiator, outcome), 0)
 
 
-def _findings(seen: Snapshot) -> Samples:
-    for finding in seen.assessment.findings if seen.closer else ():
+def _findings(snapshot: Snapshot) -> Samples:
+    for finding in snapshot.assessment.findings if snapshot.closer else ():
         yield {"code": finding.code, "severity": str(finding.severity), "node": finding.node or ""}, 1
 
 
 def _disks(value: str) -> Callable[[Snapshot], Samples]:
-    def samples(seen: Snapshot) -> Samples:
-        for name, place in (seen.closer.disks if seen.closer else {}).items():
-            yield {"node": name}, float(getattr(place, value))
+    def samples(snapshot: Snapshot) -> Samples:
+        for name, disk in (snapshot.closer.disks if snapshot.closer else {}).items():
+            yield {"node": name}, float(getattr(disk, value))
 
     return samples
 
 
-def _certificates(seen: Snapshot) -> Samples:
-    for name, end in (seen.closer.certificates if seen.closer else {}).items():
+def _certificates(snapshot: Snapshot) -> Samples:
+    for name, end in (snapshot.closer.certificates if snapshot.closer else {}).items():
         yield {"server": name}, end.timestamp()
 
 
-def _scheduled(seen: Snapshot) -> bool:
-    archive = seen.spec.sidecars.get(Archive.name)
+def _scheduled(snapshot: Snapshot) -> bool:
+    archive = snapshot.spec.sidecars.get(Archive.name)
     return isinstance(archive, Archive) and bool(archive.times)
 
 
 def _backups(value: str) -> Callable[[Snapshot], Samples]:
-    def samples(seen: Snapshot) -> Samples:
-        if seen.closer and seen.closer.backups:
-            found = getattr(seen.closer.backups, value)
+    def samples(snapshot: Snapshot) -> Samples:
+        if snapshot.closer and snapshot.closer.backups:
+            found = getattr(snapshot.closer.backups, value)
             yield {}, _seconds(found) if isinstance(found, datetime) else found
 
     return samples
 
 
 def _drill(key: str) -> Callable[[Snapshot], Samples]:
-    return _one(lambda seen: seen.closer.drill.get(key) if seen.closer else None)
+    return _one(lambda snapshot: snapshot.closer.drill.get(key) if snapshot.closer else None)
 
 
 def _pools(column: str) -> Callable[[Snapshot], Samples]:
-    return lambda seen: ((pool, float(pool[column])) for pool in (seen.closer.pools if seen.closer else ()))
+    return lambda snapshot: ((pool, float(pool[column])) for pool in (snapshot.closer.pools if snapshot.closer else ()))
 
 
 def _seconds(moment: datetime | None) -> float | None:
@@ -138,13 +138,16 @@ def _seconds(moment: datetime | None) -> float | None:
 _NODE, _POOL = ("node",), ("pooler", "database", "user")
 METRICS = (
     Metric(
-        "haop_primaries", "Nodes that accept writes. 1 is right.", (), _one(lambda seen: len(seen.status.primaries))
+        "haop_primaries",
+        "Nodes that accept writes. Should be 1.",
+        (),
+        _one(lambda snapshot: len(snapshot.status.primaries)),
     ),
     Metric(
         "haop_node_up",
         "Whether the server of a node answers.",
         _NODE,
-        lambda seen: (({"node": node.name}, float(isinstance(node, Reachable))) for node in seen.status.nodes),
+        lambda snapshot: (({"node": node.name}, float(isinstance(node, Reachable))) for node in snapshot.status.nodes),
     ),
     Metric(
         "haop_node_primary",
@@ -156,7 +159,7 @@ METRICS = (
         "haop_standby_streaming",
         "Whether a node that is not the primary streams from it.",
         _NODE,
-        _standbys(lambda seen, name: float(seen.status.streams(name))),
+        _standbys(lambda snapshot, name: float(snapshot.status.streams(name))),
     ),
     Metric(
         "haop_replication_lag_bytes",
@@ -166,7 +169,7 @@ METRICS = (
     ),
     Metric(
         "haop_replication_lag_seconds",
-        "Age of the last replayed transaction, while a standby has more.",
+        "Age of the last replayed transaction, while a standby has WAL left to replay.",
         _NODE,
         _servers(_lag_seconds),
     ),
@@ -183,17 +186,15 @@ METRICS = (
     Metric(
         "haop_slot_retained_bytes", "WAL that a replication slot keeps.", ("node", "slot"), _slots("retained_bytes")
     ),
-    Metric("haop_connections", "Sessions of clients.", _NODE, _vitals(lambda vitals: vitals.connections)),
+    Metric("haop_connections", "Client connections.", _NODE, _vitals(lambda vitals: vitals.connections)),
     Metric(
         "haop_connections_limit",
-        "Sessions that clients may have.",
+        "Connections available to ordinary roles.",
         _NODE,
         _vitals(lambda vitals: vitals.connections_limit),
     ),
     Metric("haop_commits_total", "Committed transactions.", _NODE, _vitals(lambda vitals: vitals.commits)),
-    Metric(
-        "haop_deadlocks_total", "Deadlocks that PostgreSQL has ended.", _NODE, _vitals(lambda vitals: vitals.deadlocks)
-    ),
+    Metric("haop_deadlocks_total", "Deadlocks detected.", _NODE, _vitals(lambda vitals: vitals.deadlocks)),
     Metric(
         "haop_oldest_transaction_seconds",
         "Age of the oldest open transaction of a client.",
@@ -202,17 +203,17 @@ METRICS = (
     ),
     Metric(
         "haop_transaction_id_age",
-        "Transactions since the oldest unfrozen one; at 2 billion, writes end.",
+        "Transactions since the oldest unfrozen one; at 2 billion, writes stop.",
         _NODE,
         _vitals(lambda vitals: vitals.transaction_id_age),
     ),
     Metric(
         "haop_checkpoints_total",
-        "Checkpoints by cause: timed, or requested because there was much WAL.",
+        "Checkpoints by cause: timed, or requested because of WAL volume.",
         ("node", "cause"),
-        lambda seen: (
+        lambda snapshot: (
             ({"node": name, "cause": cause}, getattr(vitals, f"checkpoints_{cause}"))
-            for name, vitals in seen.vitals.items()
+            for name, vitals in snapshot.vitals.items()
             for cause in ("timed", "requested")
         ),
     ),
@@ -228,10 +229,10 @@ METRICS = (
         _NODE,
         _disks("free_bytes"),
     ),
-    Metric("haop_disk_size_bytes", "Size of that disk.", _NODE, _disks("size_bytes")),
+    Metric("haop_disk_size_bytes", "Size of the disk of a node's data.", _NODE, _disks("size_bytes")),
     Metric(
         "haop_certificate_expiry_timestamp_seconds",
-        "When the certificate of a server ends.",
+        "When a server's certificate expires.",
         ("server",),
         _certificates,
     ),
@@ -239,45 +240,52 @@ METRICS = (
         "haop_guard_paused",
         "Whether an operator has paused the automatic failover.",
         (),
-        _one(lambda seen: float(seen.paused)),
+        _one(lambda snapshot: float(snapshot.paused)),
     ),
-    Metric("haop_failovers_total", "Failovers, by who caused them and how they ended.", ("by", "outcome"), _failovers),
+    Metric("haop_failovers_total", "Failovers, by initiator and outcome.", ("by", "outcome"), _failovers),
     Metric(
         "haop_last_failover_timestamp_seconds",
-        "When the last failover ended well.",
+        "Time of the last successful failover.",
         (),
-        _one(lambda seen: _seconds(seen.failed_over_at)),
+        _one(lambda snapshot: _seconds(snapshot.failed_over_at)),
     ),
     Metric(
         "haop_last_drill_timestamp_seconds",
         "When the last drill was run.",
         (),
-        _one(lambda seen: _seconds(seen.drilled_at)),
+        _one(lambda snapshot: _seconds(snapshot.drilled_at)),
     ),
-    Metric("haop_last_drill_passed", "Whether it met its objectives.", (), _drill("passed")),
+    Metric("haop_last_drill_passed", "Whether the last drill met its objectives.", (), _drill("passed")),
     Metric(
         "haop_last_drill_write_recovery_seconds",
-        "For how long writes failed in it.",
+        "How long writes failed in the last drill.",
         (),
         _drill("write_recovery_seconds"),
     ),
-    Metric("haop_last_drill_lost_writes", "Acknowledged writes that it lost.", (), _drill("lost_writes")),
+    Metric("haop_last_drill_lost_writes", "Acknowledged writes lost in the last drill.", (), _drill("lost_writes")),
     Metric(
         "haop_pooler_clients_active",
-        "Clients of a pool that do not wait; at most a minute old.",
+        "Active client connections of a pool; at most a minute old.",
         _POOL,
         _pools("cl_active"),
     ),
-    Metric("haop_pooler_clients_waiting", "Those that wait for a session of a server.", _POOL, _pools("cl_waiting")),
-    Metric("haop_pooler_longest_wait_seconds", "For how long the first of them has waited.", _POOL, _pools("maxwait")),
-    Metric("haop_pooler_servers_active", "Sessions of a server that clients use.", _POOL, _pools("sv_active")),
+    Metric(
+        "haop_pooler_clients_waiting",
+        "Clients of a pool that wait for a server connection.",
+        _POOL,
+        _pools("cl_waiting"),
+    ),
+    Metric(
+        "haop_pooler_longest_wait_seconds", "How long the oldest waiting client has waited.", _POOL, _pools("maxwait")
+    ),
+    Metric("haop_pooler_servers_active", "Server connections of a pool that are in use.", _POOL, _pools("sv_active")),
     Metric(
         "haop_last_backup_timestamp_seconds",
-        "When the newest usable backup began, if they are scheduled.",
+        "When the newest usable backup began, if backups are scheduled.",
         (),
-        lambda seen: _backups("newest")(seen) if _scheduled(seen) else (),
+        lambda snapshot: _backups("newest")(snapshot) if _scheduled(snapshot) else (),
     ),
-    Metric("haop_archive_timestamp_seconds", "Until when all WAL is in the archive.", (), _backups("current")),
+    Metric("haop_archive_timestamp_seconds", "Time up to which all WAL is archived.", (), _backups("current")),
     Metric("haop_archive_free_bytes", "Free space on the disk of the archive.", (), _backups("free_bytes")),
     Metric(
         "haop_finding",
@@ -288,27 +296,27 @@ METRICS = (
 )
 
 
-def samples(metric: Metric, seen: Snapshot) -> Iterator[tuple[list[str], float]]:
-    """The series of a metric: the values of its labels in their order, and its own."""
-    for labels, value in metric.samples(seen):
+def samples(metric: Metric, snapshot: Snapshot) -> Iterator[tuple[list[str], float]]:
+    """The series of a metric: the label values in order, and the sample value."""
+    for labels, value in metric.samples(snapshot):
         if value is not None:
             yield [labels[name] for name in metric.labels], float(value)
 
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """A panel: one expression."""
+    """A Grafana panel with one PromQL expression."""
 
     title: str
     expression: str
     unit: str = "short"  # as Grafana names it
     legend: str = "{{node}}"
     kind: str = "timeseries"
-    red_from: float | None = None  # of a single value
+    red_from: float | None = None  # thresholds of a stat panel
     red_to: float | None = None
 
 
-# A line of the dashboard each.
+# One tuple per dashboard row.
 LINES: tuple[tuple[Panel, ...], ...] = (
     (
         Panel("Primaries", "haop_primaries", kind="stat", red_to=0, red_from=2),
@@ -337,7 +345,7 @@ LINES: tuple[tuple[Panel, ...], ...] = (
 
 
 def dashboard() -> Mapping[str, Any]:
-    """The document that Grafana imports."""
+    """The dashboard as a JSON document for import into Grafana."""
     return {
         "title": "haop",
         "uid": "haop",

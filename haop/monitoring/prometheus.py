@@ -1,4 +1,4 @@
-"""Asks the Prometheus that `[monitoring]` runs, in its container: nobody else reaches it over several hosts."""
+"""Queries the Prometheus of `[monitoring]` from inside its container: over several hosts there is no other route."""
 
 import json
 import urllib.parse
@@ -10,23 +10,23 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.monitoring.config import Monitoring
 
-TEST, GUARD_ABSENT = "test", "guard-absent"  # the alerts that `drilled` alone provokes
+TEST, GUARD_ABSENT = "test", "guard-absent"  # the alerts that `marked_as_drill` fires by itself
 
 
 def ask(cluster: Cluster, expression: str) -> Sequence[dict[str, Any]]:
-    """The series of an expression, as its API returns them (its manual, "Instant queries").
+    """The series of a PromQL expression, as the HTTP API returns them (Prometheus' manual, "Instant queries").
 
     Raises:
-        HaopError: it does not answer.
+        HaopError: Prometheus does not answer.
     """
     return list(_get(cluster, f"query?{urllib.parse.urlencode({'query': expression})}")["result"])
 
 
 def firing(cluster: Cluster) -> frozenset[str]:
-    """The alerts of this moment, by name; a series would remember those from before a restart.
+    """The names of the firing alerts. The ALERTS series would also include alerts from before a restart.
 
     Raises:
-        HaopError: it does not answer.
+        HaopError: Prometheus does not answer.
     """
     alerts = _get(cluster, "alerts")["alerts"]
     return frozenset(alert["labels"]["alertname"] for alert in alerts if alert["state"] == "firing")
@@ -34,16 +34,16 @@ def firing(cluster: Cluster) -> frozenset[str]:
 
 @contextmanager
 def drilled(cluster: Cluster, drill: str, *alerts: str) -> Iterator[None]:
-    """Let these alerts say while the context is open that a drill provokes them; if haop is killed, for five minutes.
+    """Mark these alerts as caused by a drill while the context is open; for five minutes if haop is killed.
 
     Raises:
-        HaopError: its container does not run.
+        HaopError: the container is not running.
     """
     _run(cluster, "drill", drill, *alerts)
     try:
         yield
     finally:
-        with suppress(HaopError):  # it forgets it anyway
+        with suppress(HaopError):  # the mark expires anyway
             _run(cluster, "drill")
 
 

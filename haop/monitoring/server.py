@@ -1,4 +1,4 @@
-"""Answers Prometheus, on this machine only."""
+"""The HTTP server for Prometheus scrapes, on loopback or a Unix socket."""
 
 import socket
 import socketserver
@@ -24,29 +24,28 @@ _HOST = "127.0.0.1"
 class _Metrics(Collector):
     def __init__(self, watcher: Watcher) -> None:
         self._watcher = watcher
-        self._one_at_a_time = threading.Lock()
+        self._lock = threading.Lock()
 
     def collect(self) -> Iterator[Metric]:
-        """Look at the cluster, and describe it."""
-        with self._one_at_a_time:
-            seen = self._watcher.look()
+        with self._lock:
+            snapshot = self._watcher.look()
         for metric in metrics.METRICS:
-            kind = CounterMetricFamily if metric.counts else GaugeMetricFamily
+            kind = CounterMetricFamily if metric.is_counter else GaugeMetricFamily
             family = kind(metric.name, metric.help, labels=metric.labels)
-            for labels, value in metrics.samples(metric, seen):
+            for labels, value in metrics.samples(metric, snapshot):
                 family.add_metric(labels, value)
             yield family
 
     def describe(self) -> list[Metric]:
-        """Nothing: no server is asked before the first scrape."""
+        """Empty, so that no server is queried before the first scrape."""
         return []
 
 
 def text(cluster: Cluster) -> str:
-    """The metrics of this moment, in Prometheus' text format."""
+    """The current metrics in Prometheus' text format."""
     registry, watcher = CollectorRegistry(auto_describe=False), Watcher(cluster)
     try:
-        watcher.look_closer()
+        watcher.refresh_slow_metrics()
         registry.register(_Metrics(watcher))
         return generate_latest(registry).decode()
     finally:
@@ -54,7 +53,7 @@ def text(cluster: Cluster) -> str:
 
 
 def serve(cluster: Cluster) -> None:
-    """Answer where `haop.toml` says: at http://127.0.0.1:PORT/metrics, to its own Prometheus, or nowhere.
+    """Serve at http://127.0.0.1:PORT/metrics and on the socket for `[monitoring]`, each if `haop.toml` enables it.
 
     Raises:
         OSError: the port is in use.
@@ -64,11 +63,11 @@ def serve(cluster: Cluster) -> None:
     with ExitStack() as opened:
         servers = list[_Server]()
         if spec.guard.metrics:
-            servers.append(_Server((_HOST, spec.guard.metrics), _Quiet))
+            servers.append(_Server((_HOST, spec.guard.metrics), _QuietHandler))
         if Monitoring.name in spec.sidecars:
-            place = cluster.project.state / SOCKET
-            folder = opened.enter_context(files.opened(place.parent))
-            servers.append(_SocketServer(f"/proc/self/fd/{folder}/{place.name}"))
+            path = cluster.project.state / SOCKET
+            folder = opened.enter_context(files.opened(path.parent))
+            servers.append(_SocketServer(f"/proc/self/fd/{folder}/{path.name}"))
         threads = [threading.Thread(target=server.serve_forever, daemon=True) for server in servers]
         for server, thread in zip(servers, threads, strict=True):
             server.set_app(make_wsgi_app(registry))
@@ -77,11 +76,11 @@ def serve(cluster: Cluster) -> None:
             thread.join()
 
 
-class _Quiet(WSGIRequestHandler):
-    timeout = 5  # for a client that says nothing
+class _QuietHandler(WSGIRequestHandler):
+    timeout = 5  # for a client that sends no request
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the name of the base class
-        """Nothing: there is a request every few seconds."""
+        """Log nothing: there is a request every few seconds."""
 
 
 class _Server(socketserver.ThreadingMixIn, WSGIServer):
@@ -89,21 +88,21 @@ class _Server(socketserver.ThreadingMixIn, WSGIServer):
 
 
 class _SocketServer(_Server):
-    """Listens on a socket in the file system: a firewall may keep containers from the ports of this machine."""
+    """Listens on a Unix socket: a firewall may block containers from this machine's ports."""
 
     address_family = socket.AF_UNIX
 
     def __init__(self, path: str) -> None:
         Path(path).unlink(missing_ok=True)
-        super().__init__(path, _Quiet)  # type: ignore[arg-type] # this family has a path as its address
+        super().__init__(path, _QuietHandler)  # type: ignore[arg-type] # this family has a path as its address
         Path(path).chmod(0o666)
 
     def server_bind(self) -> None:
-        """Without the name and the port that a server in a network has."""
+        """Bind without the host name and port that a TCP server has."""
         socketserver.TCPServer.server_bind(self)
         self.server_name, self.server_port = "guard", 0
         self.setup_environ()
 
     def get_request(self) -> tuple[socket.socket, tuple[str, int]]:
-        """Its clients have no address either."""
+        """Clients of a Unix socket have no address."""
         return self.socket.accept()[0], ("", 0)

@@ -1,4 +1,4 @@
-"""What a scrape sees: the servers at that moment, and what costs more, at most a minute old."""
+"""Collects the data for a scrape: the servers' current state, and expensive metrics that are at most a minute old."""
 
 import json
 import threading
@@ -35,17 +35,17 @@ from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
 
-_SELDOM_SECONDS, _STALE_SECONDS = 60.0, 300.0
+_REFRESH_SECONDS, _STALE_SECONDS = 60.0, 300.0
 _FAILOVERS = {"failover": "operator", "guard failover": "guard"}  # actions of the audit trail
-_BEGINNING = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vitals:
-    """What only an alert wants to know of a server. Counters begin when its statistics do."""
+    """Server statistics that only alerts need. Counters start at the last statistics reset."""
 
     connections: int
-    connections_limit: int  # for roles without a reserved one
+    connections_limit: int  # for roles without reserved connections
     transaction_id_age: int  # of the database that needs a vacuum most
     oldest_transaction_seconds: float
     deadlocks: int
@@ -54,19 +54,19 @@ class Vitals:
     checkpoints_requested: int
 
 
-class Patient:
-    """One server, with a connection that is opened again after an error."""
+class _ServerConnection:
+    """A persistent connection to one server, reopened after an error."""
 
     def __init__(self, endpoint: Endpoint, login: Login) -> None:
         self._endpoint = endpoint
         self._login = login
         self._link: BoundedConnection | None = None
 
-    def ask(self) -> tuple[Server, Vitals]:
-        """How it is, now.
+    def fetch(self) -> tuple[Server, Vitals]:
+        """The server's current state and statistics.
 
         Raises:
-            Unanswered: it does not answer; the next call connects again.
+            Unanswered: the server does not answer; the next call reconnects.
         """
         try:
             self._link = self._link or opened(
@@ -82,7 +82,6 @@ class Patient:
             raise
 
     def close(self) -> None:
-        """Close the connection."""
         if self._link is not None:
             self._link.close()
         self._link = None
@@ -99,74 +98,74 @@ def _vitals(link: BoundedConnection, major: int) -> Vitals:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SlowMetrics:
-    """What costs more to see. Without an answer there is nothing."""
+    """Expensive metrics, refreshed once a minute; None or empty if unavailable."""
 
-    assessment: Assessment  # all that `haop status` finds
+    assessment: Assessment  # all findings of `haop status`
     backups: Health | None
-    disks: Mapping[str, PlaceSeen]  # of each node; of one that is down as it was
-    certificates: Mapping[str, datetime]  # when that of each server ends
+    disks: Mapping[str, PlaceSeen]  # per node; the last known values for a node that is down
+    certificates: Mapping[str, datetime]  # the expiry time per server
     pools: tuple[Mapping[str, str], ...]  # see `pooler.pools`
-    drill: Mapping[str, float]  # the figures of the last one
+    drill: Mapping[str, float]  # the measurements of the last drill
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """Everything that the metrics are made of."""
+    """The input of all metrics."""
 
     spec: ClusterSpec
     status: ClusterStatus
     vitals: Mapping[str, Vitals]  # of the nodes that answer
     paused: bool  # whether an operator has paused the guard
-    failovers: Mapping[tuple[str, str], int]  # who, outcome
+    failovers: Mapping[tuple[str, str], int]  # by initiator and outcome
     failed_over_at: datetime | None
     drilled_at: datetime | None
-    closer: SlowMetrics | None  # None: not looked yet
+    closer: SlowMetrics | None  # None before the first refresh, or if stale
 
     @property
     def assessment(self) -> Assessment:
-        """Like `haop status`; what is not about replication is at most a minute old."""
+        """Like `haop status`; findings that are not about replication are at most a minute old."""
         findings = assess(self.spec, self.status)
         if not self.closer:
             return Assessment(self.status, findings, health(self.status, findings), {})
-        then = self.closer.assessment
-        known = assess(self.spec, then.status)
-        findings += tuple(found for found in then.findings if found not in known)
-        return Assessment(self.status, findings, health(self.status, findings), then.sidecars)
+        cached = self.closer.assessment
+        known = assess(self.spec, cached.status)
+        findings += tuple(found for found in cached.findings if found not in known)
+        return Assessment(self.status, findings, health(self.status, findings), cached.sidecars)
 
 
 @dataclass(slots=True)
-class _Past:
-    """The audit trail, read once and then only what is new."""
+class _FailoverHistory:
+    """Failover counts from the audit trail, which is read incrementally."""
 
-    until: datetime = _BEGINNING
+    until: datetime = _EPOCH
     failovers: Counter[tuple[str, str]] = field(default_factory=Counter)
     last: datetime | None = None
 
 
 class Watcher:
-    """Looks at one cluster, for one scrape at a time."""
+    """Takes snapshots of one cluster, for one scrape at a time."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._patients = {
-            node.name: Patient(cluster.runtime.endpoint(node.name), cluster.accounts.admin)
+        self._connections = {
+            node.name: _ServerConnection(cluster.runtime.endpoint(node.name), cluster.accounts.admin)
             for node in cluster.project.spec.nodes
         }
-        self._pool = ThreadPoolExecutor(len(self._patients), thread_name_prefix="metrics")
-        self._past = _Past()
-        self._closer: SlowMetrics | None = None
-        self._looked_at = -_SELDOM_SECONDS
-        self._seen_at = time.monotonic()  # a closer look that has ended
-        self._looking = threading.Lock()
+        self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
+        self._history = _FailoverHistory()
+        self._slow: SlowMetrics | None = None
+        self._refresh_started_at = -_REFRESH_SECONDS
+        self._refreshed_at = time.monotonic()  # the last completed refresh
+        self._refresh_lock = threading.Lock()
 
     def look(self) -> Snapshot:
-        """Ask all servers at once. What costs more is looked at afterwards, for the next scrape."""
+        """Query all servers in parallel. The slow metrics are refreshed in the background, for the next scrape."""
         vitals = dict[str, Vitals]()
 
-        def ask(name: str) -> NodeStatus:
+        def probe(name: str) -> NodeStatus:
             endpoint = self._cluster.runtime.endpoint(name)
             try:
-                server, vitals[name] = self._patients[name].ask()
+                server, vitals[name] = self._connections[name].fetch()
             except Unanswered as error:
                 return Unreachable(
                     name=name,
@@ -178,74 +177,78 @@ class Watcher:
                 )
             return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 
-        observed = ClusterStatus(tuple(self._pool.map(ask, self._patients)), SYSTEM_CLOCK.now())
-        self._read_trail()
-        if time.monotonic() - self._seen_at > _STALE_SECONDS:
-            self._closer = None  # Docker does not answer, say: nothing is known any more
-        if time.monotonic() - self._looked_at >= scaled(_SELDOM_SECONDS) and not self._looking.locked():
-            threading.Thread(target=self.look_closer, daemon=True).start()  # it may hang, as a network's disk does
+        observed = ClusterStatus(tuple(self._pool.map(probe, self._connections)), SYSTEM_CLOCK.now())
+        self._read_audit_trail()
+        if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
+            self._slow = None  # stale, for example because Docker does not answer
+        if time.monotonic() - self._refresh_started_at >= scaled(_REFRESH_SECONDS) and not self._refresh_lock.locked():
+            threading.Thread(target=self.refresh_slow_metrics, daemon=True).start()  # may hang, as on a network disk
         return Snapshot(
             spec=self._cluster.project.spec,
             status=observed,
             vitals=vitals,
             paused=guard_hold.paused(self._cluster.project) is not None,
-            failovers=self._past.failovers.copy(),
-            failed_over_at=self._past.last,
+            failovers=self._history.failovers.copy(),
+            failed_over_at=self._history.last,
             drilled_at=self._cluster.project.last_drill_at(),
-            closer=self._closer,
+            closer=self._slow,
         )
 
     def _service(self, name: str) -> ServiceState:
-        """Of a node that answers. What lasts until an operator acts is known from the closer look."""
-        if not (closer := self._closer):
+        """The state of a reachable node. Conditions that last until an operator acts come from the slow metrics."""
+        if not (closer := self._slow):
             return ServiceState(State.RUNNING)
-        then = closer.assessment.status.node(name).service
-        return ServiceState(State.RUNNING, image=then.image, files_missing=then.files_missing, intruder=then.intruder)
+        cached = closer.assessment.status.node(name).service
+        return ServiceState(
+            State.RUNNING, image=cached.image, files_missing=cached.files_missing, intruder=cached.intruder
+        )
 
     def close(self) -> None:
-        """Close the connections."""
         self._pool.shutdown(cancel_futures=True)
-        for patient in self._patients.values():
-            patient.close()
+        for connection in self._connections.values():
+            connection.close()
 
-    def _read_trail(self) -> None:
-        past = self._past
-        for event in self._cluster.project.events(past.until):
-            if event.at <= past.until:
+    def _read_audit_trail(self) -> None:
+        history = self._history
+        for event in self._cluster.project.events(history.until):
+            if event.at <= history.until:
                 continue
-            past.until, self._looked_at = event.at, -_SELDOM_SECONDS  # it may have changed what a closer look shows
-            if who := _FAILOVERS.get(event.action):
-                past.failovers[who, event.outcome] += 1
-                past.last = event.at if event.outcome == "done" else past.last
+            history.until, self._refresh_started_at = (
+                event.at,
+                -_REFRESH_SECONDS,
+            )  # the event may have changed the slow metrics
+            if initiator := _FAILOVERS.get(event.action):
+                history.failovers[initiator, event.outcome] += 1
+                history.last = event.at if event.outcome == "done" else history.last
 
-    def look_closer(self) -> None:
-        """Look at what costs more; the next look has it."""
-        with self._looking:
-            self._looked_at = time.monotonic()
+    def refresh_slow_metrics(self) -> None:
+        """Refresh the slow metrics for the next snapshot."""
+        with self._refresh_lock:
+            self._refresh_started_at = time.monotonic()
             try:
                 found = status.observe(self._cluster)
-            except HaopError:  # Docker may be restarting: the last look counts until then
+            except HaopError:  # Docker may be restarting: keep the previous values
                 return
-            backups = self._closer.backups if self._closer else None
-            with suppress(HaopError):  # there may be none; a service that does not answer is a finding
+            backups = self._slow.backups if self._slow else None
+            with suppress(HaopError):  # backups may be disabled; an unreachable service is a finding
                 backups = backup.health(self._cluster)
             nodes = [node.name for node in found.status.reachable]
-            before = self._closer.disks if self._closer else {}
-            places = {name: cluster_disks.inspect(self._cluster, name) for name in nodes}
-            ends = certificate_expiry.examine(self._cluster)
-            self._closer = SlowMetrics(
+            before = self._slow.disks if self._slow else {}
+            disks = {name: cluster_disks.inspect(self._cluster, name) for name in nodes}
+            expiries = certificate_expiry.examine(self._cluster)
+            self._slow = SlowMetrics(
                 assessment=found,
                 backups=backups,
                 pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),
-                disks={**before, **{name: place for name, place in places.items() if isinstance(place, PlaceSeen)}},
-                certificates={name: end for name, end in ends.items() if isinstance(end, datetime)},
+                disks={**before, **{name: disk for name, disk in disks.items() if isinstance(disk, PlaceSeen)}},
+                certificates={name: expiry for name, expiry in expiries.items() if isinstance(expiry, datetime)},
             )
-            self._seen_at = time.monotonic()
+            self._refreshed_at = time.monotonic()
 
 
 def _drill(cluster: Cluster) -> Mapping[str, float]:
-    """The numbers of the last drill's report by their keys, and whether it has `passed`; none if it is damaged."""
+    """The numeric fields of the last drill report, plus `passed`; empty if the report is damaged."""
     with suppress(OSError, ValueError, TypeError, KeyError):
         if path := cluster.project.last_drill_report():
             report = json.loads(path.read_text(encoding="utf-8"))

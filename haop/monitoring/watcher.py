@@ -7,7 +7,7 @@ from haop.etcd import https
 from haop.model.authentication import METRICS, derived_password
 from haop.model.config.hosts import WATCHER, HostSpec
 from haop.model.config.spec import ClusterSpec, Durability
-from haop.monitoring.config import GATHERED, Monitoring
+from haop.monitoring.config import WATCHER_OFFSET, Monitoring
 from haop.postgres.connection import query
 from haop.project import Secrets
 
@@ -20,19 +20,19 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
     metrics: dict[str, Any] = {
         "folder": f"/haop-metrics/{spec.name}/",
         "nodes": {node.name: node.port for node in spec.nodes if spec.host_of(node.name) == host.name},
-        "query": _together(
+        "query": _combined_query(
             vitals="monitoring/vitals", checkpoints=checkpoints_query(spec.postgres), slots="slots", archiver="archiver"
         ),
         "archive": Archive.name if archive and spec.host_of(Archive.name) == host.name else None,
         "scheduled": isinstance(archive, Archive) and bool(archive.times),
     }
     if spec.host_of(Monitoring.name) == host.name:
-        places = {node.name: spec.hosts.host(spec.host_of(node.name)).address for node in spec.nodes}
-        measured = [*places, *({Archive.name} & spec.sidecars.keys())]
+        addresses = {node.name: spec.hosts.host(spec.host_of(node.name)).address for node in spec.nodes}
+        measured = [*addresses, *({Archive.name} & spec.sidecars.keys())]
         metrics |= {
-            "port": monitoring.port + GATHERED,
+            "port": monitoring.port + WATCHER_OFFSET,
             "secret": derived_password(secrets.postgres_password, METRICS),
-            "rest": {node.name: f"https://{places[node.name]}:{https.port_of(node)}" for node in spec.nodes},
+            "rest": {node.name: f"https://{addresses[node.name]}:{https.port_of(node)}" for node in spec.nodes},
             "watchers": {name: f"{WATCHER}{spec.host_of(name)}" for name in measured},
             "sync": spec.durability is Durability.SYNC,
         }
@@ -40,11 +40,11 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
 
 
 def checkpoints_query(major: int) -> str:
-    """The name of the query that counts checkpoints on that version."""
+    """The name of the query that counts checkpoints on this major version."""
     return "monitoring/checkpoints_17" if major >= 17 else "monitoring/checkpoints_15"
 
 
-def _together(**queries: str) -> str:
-    """One statement: the rows of each query as JSON, in an object; null without rows."""
+def _combined_query(**queries: str) -> str:
+    """One statement that returns a JSON object with the rows of each query; null for a query without rows."""
     parts = (f"'{key}', (SELECT json_agg(r) FROM ({query(name)}) AS r)" for key, name in queries.items())  # noqa: S608
     return f"SELECT json_build_object({', '.join(parts)})"

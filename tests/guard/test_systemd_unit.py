@@ -72,8 +72,8 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(program.parent), prepend=":")
     monkeypatch.setattr(unit, "_MANAGER", tmp_path)
-    monkeypatch.setattr(unit, "_SYSTEM", tmp_path)
-    monkeypatch.setattr(unit, "_USERS", tmp_path)
+    monkeypatch.setattr(unit, "_SYSTEM_UNITS", tmp_path)
+    monkeypatch.setattr(unit, "_USER_UNITS", tmp_path)
     return tmp_path
 
 

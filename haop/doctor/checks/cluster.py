@@ -8,11 +8,11 @@ from haop.model.finding import Finding
 from haop.pooler.config import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."
-_GONE = "A standby whose WAL was removed can never catch up."
+_WAL_REMOVED = "A standby whose WAL was removed can never catch up."
 _SLOT = "An inactive slot retains WAL until the disk is full."
 _LIBRARY = "Another build may sort text differently: indexes are silently wrong after a promotion."
 _SYNC = "If the only synchronous standby dies, all commits are blocked."
-_PROMISE = "`zero_loss` promises that no acknowledged write is lost, even if all nodes are."
+_ZERO_LOSS = "`zero_loss` promises that no acknowledged write is lost, even if all nodes are."
 _WRITERS = "A restore has to know which of two clusters is production."
 _BACKUP = "A standby replays a DROP TABLE within milliseconds; only a backup has what was there before."
 _DOWN = (
@@ -31,7 +31,7 @@ _ONE_HOST = "An application that names one node fails from the first failover on
 _POOLED = "A pooler that runs may be paused, refuse the application, or lead to a standby."
 _SUPERUSER = "The pooler gets no verifier of a superuser: with one it could take over the cluster."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
-_VOTES = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
+_QUORUM = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
 _HIDDEN = "Patroni may promote a node that no application knows."
 _QUOTA = (
     "After its NOSPACE alarm etcd refuses writes until the alarm is disarmed (etcd's documentation, 'Maintenance')."
@@ -40,7 +40,7 @@ _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has 
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
 _FOLDER = "Containers mount their secrets from the project's folder: without them they cannot restart."
-_STRANGE = (
+_FOREIGN_DATA = (
     "Data of another cluster can never follow this primary (PostgreSQL's manual, 'Streaming Replication Protocol')."
 )
 _CHECKSUMS = "Without data checksums, damaged pages go unnoticed (PostgreSQL's manual, 'Data Checksums')."
@@ -136,48 +136,56 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("guard-no-runtime", "the guard can fence and start the nodes", "No standby is promoted without a fence."),
     _check("guard-outdated", "the guard runs the installed haop", "A guard keeps the code that it was started with."),
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
-    _check("nobody-told", "somebody gets the alerts", "An alert that reaches nobody is none."),
+    _check("nobody-told", "a notification address is set", "Without an address, no alert is delivered."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),
-    _check("key-ignored", "every key of haop.toml has an effect", "A key without effect promises what is not done."),
+    _check(
+        "key-ignored",
+        "every key of haop.toml has an effect",
+        "An ignored key suggests behaviour that haop does not provide.",
+    ),
     _check("folder-lost", "the files of all running nodes exist", _FOLDER, _status_gaps),
-    _check("foreign-node", "all nodes belong to one cluster", _STRANGE, _node_gaps),
+    _check("foreign-node", "all nodes belong to one cluster", _FOREIGN_DATA, _node_gaps),
     _check("versions-differ", "all nodes run the same version", _LIBRARY, _node_gaps),
     _check("checksums-off", "data checksums are on", _CHECKSUMS, _node_gaps),
     _check("tls-off", "connections are encrypted", _TLS, _node_gaps),
-    _check("not-streaming", "every standby is streaming", _GONE, _replication_gaps),
+    _check("not-streaming", "every standby is streaming", _WAL_REMOVED, _replication_gaps),
     _check("lagging", "no standby lags", _LAG, _replication_gaps),
     _check("delayed", "no standby has a replay delay", _LAG, _replication_gaps),
     _check("timeline-diverged", "every standby is on the primary's timeline", _TIMELINE, _replication_gaps),
-    _check("wal-removed", "the primary has the WAL that standbys need", _GONE, _replication_gaps),
-    _check("slot-missing", "every standby has a replication slot", _GONE, _primary_gaps),
-    _check("slot-lost", "no slot is lost", _GONE, _primary_gaps),
+    _check("wal-removed", "the primary has the WAL that standbys need", _WAL_REMOVED, _replication_gaps),
+    _check("slot-missing", "every standby has a replication slot", _WAL_REMOVED, _primary_gaps),
+    _check("slot-lost", "no slot is lost", _WAL_REMOVED, _primary_gaps),
     _check("slot-inactive", "every replication slot is active", _SLOT, _primary_gaps),
     _check("tablespace", "every tablespace is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),
     _check("disk-full", "every server can write to its disk", "A server with a full disk still answers.", _node_gaps),
     _check("sync-unsatisfied", "there is a synchronous standby", _SYNC, _primary_gaps),
-    _check("zero-loss-off", "commits wait for the archive", _PROMISE, _primary_gaps),
-    _check("backup-disk", "the backups have a disk of their own", "One broken disk would take the database and them."),
+    _check("zero-loss-off", "commits wait for the archive", _ZERO_LOSS, _primary_gaps),
+    _check(
+        "backup-disk",
+        "the backups have a disk of their own",
+        "One failed disk would lose the database and its backups.",
+    ),
     _check("backup-none", "a backup can be restored", _BACKUP),
     _check("backup-anew", "all earlier backups are there", "A disk that is not mounted looks like an empty folder."),
     _check("backup-behind", "the archive has the newest WAL", "What is not archived cannot be restored."),
     _check("backup-failed", "the last backup succeeded", _BACKUP),
-    _check("backup-untested", "the last test restored a backup", "Only a restore shows that a backup is one."),
-    _check("offsite-failed", "the backups are copied elsewhere", "A fire takes the machine with all its disks."),
+    _check("backup-untested", "the last test restored a backup", "Only a restore proves that a backup works."),
+    _check("offsite-failed", "the backups are copied elsewhere", "A fire destroys the machine with all its disks."),
     _check("backup-second-writer", "one cluster writes to the repository", _WRITERS),
     _check("offsite-second-writer", "one cluster writes to the offsite store", _WRITERS),
     _check("backup-disk-full", "the backups' disk has space", "Without space, no WAL is archived."),
     _check("backup-unknown", "the backup service answers", _BACKUP),
-    _check("etcd-silent", "every member of etcd answers", _VOTES, runtime="hosts"),
+    _check("etcd-silent", "every member of etcd answers", _QUORUM, runtime="hosts"),
     _check("etcd-full", "etcd accepts writes", _QUOTA, runtime="hosts"),
-    _check("patroni-silent", "Patroni of the primary answers", _VOTES, runtime="hosts"),
+    _check("patroni-silent", "Patroni of the primary answers", _QUORUM, runtime="hosts"),
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
     _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),
     _check("primary-not-in-haop-toml", "the primary is a node of haop.toml", _HIDDEN, runtime="hosts"),
-    _check("etcd-members-differ", "etcd has the members of haop.toml", _VOTES, runtime="hosts"),
+    _check("etcd-members-differ", "etcd has the members of haop.toml", _QUORUM, runtime="hosts"),
     _check("env-outdated", ".env is the cluster's", "With former passwords haop cannot log in.", runtime="hosts"),
     _check("images-differ", "all nodes run the same image", _LIBRARY, runtime="compose"),
     _check("out-of-memory", "no container ran out of memory", _MEMORY, runtime="compose"),
@@ -189,13 +197,13 @@ CLUSTER: tuple[Check[Facts], ...] = (
     ),
     _check(
         "addon-down",
-        "all services beside the nodes are running",
+        "all sidecar services are running",
         "An application that stopped raises no alarm.",
         runtime="compose",
     ),
     _check(
         "addon-unhealthy",
-        "all services beside the nodes are healthy",
+        "all sidecar services are healthy",
         "A running container may still not answer.",
         runtime="compose",
     ),

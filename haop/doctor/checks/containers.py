@@ -12,7 +12,7 @@ from haop.model.config.sections import layout
 from haop.model.diagnosis import Check, ContainerSeen, Gap, Group, MountSeen, Results, checking, error, info, warning
 
 _check = partial(checking, Group.CONTAINERS)
-_COMES_BACK = "`restart: always` starts an old primary again as a second one."
+_RESTART_ALWAYS = "`restart: always` starts an old primary again as a second one."
 _MOUNT = "PostgreSQL 18's image moved its data: a volume at the old path stays empty."
 _INSPECT = "`docker inspect` shows environment variables to every user of Docker."
 
@@ -22,13 +22,13 @@ _STOP_SECONDS = 60
 _RECREATE = "recreate the container: haop down; haop up"
 
 
-@_check("fenced-restarts", "Docker restarts no fenced node", why=_COMES_BACK, runtime="compose")
+@_check("fenced-restarts", "Docker restarts no fenced node", why=_RESTART_ALWAYS, runtime="compose")
 def fenced_restarts(facts: Facts) -> Results:
     """A fenced node that Docker would start."""
     for name, container in _containers(facts):
         if isinstance(container, Gap):
             yield container
-        elif fenced_and_restarted(container):
+        elif is_fenced_but_restartable(container):
             yield error(
                 f"{name} is fenced, but Docker may start it (restart policy {container.restart})",
                 node=name,
@@ -36,7 +36,7 @@ def fenced_restarts(facts: Facts) -> Results:
             )
 
 
-def fenced_and_restarted(container: ContainerSeen) -> bool:
+def is_fenced_but_restartable(container: ContainerSeen) -> bool:
     """Whether Docker would start a node that must stay stopped."""
     return (
         container.fence in {"fenced", "rewinding", "stranded", "damaged"}
@@ -86,7 +86,7 @@ def health_check(facts: Facts) -> Results:
     why="Docker kills after 10 s by default: crash recovery at every start.",
     runtime="compose",
 )
-def stop_hard(facts: Facts) -> Results:
+def stop_timeout(facts: Facts) -> Results:
     """A stop that ends in SIGKILL."""
     for name, container in _nodes(facts):
         if isinstance(container, Gap):
@@ -109,7 +109,7 @@ def mount_wrong(facts: Facts) -> Results:
             yield container
             continue
         mount = next((mount for mount in container.mounts if mount.target == target), None)
-        if mount is None or _nameless(facts, mount):
+        if mount is None or _is_anonymous(facts, mount):
             yield error(
                 f"{name} has no named volume at {target}, where PostgreSQL {facts.spec.postgres} keeps its data",
                 node=name,
@@ -125,7 +125,7 @@ def anonymous_volume(facts: Facts) -> Results:
             yield container
             continue
         for mount in container.mounts:
-            if mount.kind == "volume" and _nameless(facts, mount):
+            if mount.kind == "volume" and _is_anonymous(facts, mount):
                 yield warning(
                     f"{mount.target} of {name} is an anonymous volume: the next container starts empty",
                     node=name,
@@ -133,7 +133,7 @@ def anonymous_volume(facts: Facts) -> Results:
                 )
 
 
-def _nameless(facts: Facts, mount: MountSeen) -> bool:
+def _is_anonymous(facts: Facts, mount: MountSeen) -> bool:
     """Whether the volume is anonymous; an adopted one is named in haop.toml, even if its name looks anonymous."""
     return bool(_ANONYMOUS.fullmatch(mount.source)) and mount.source not in facts.spec.adopted.values()
 
@@ -173,7 +173,7 @@ def port_open(facts: Facts) -> Results:
             yield container
             continue
         if isinstance(facts.spec.sidecars.get(name), PrimaryEndpoint):
-            continue  # only where haop.toml asks for it, and it admits only the networks that are named there
+            continue  # published only if haop.toml asks for it, and only to the networks named there
         for published in container.published:
             if not is_loopback(published.rpartition(":")[0].strip("[]")):
                 yield warning(
@@ -247,7 +247,7 @@ CONTAINERS: tuple[Check[Facts], ...] = (
     fenced_restarts,
     restart_policy,
     health_check,
-    stop_hard,
+    stop_timeout,
     mount_wrong,
     anonymous_volume,
     bind_on_macos,

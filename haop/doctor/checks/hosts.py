@@ -8,9 +8,9 @@ from haop.model.config.spec import Durability
 from haop.model.diagnosis import Check, Gap, Group, Results, VoterSeen, checking, error, info, warning
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
-_SLOW_DISK_SECONDS = 0.01  # at most, says etcd's documentation, "Hardware recommendations"
-_NAMED_PACKAGES = 3  # that differ; the others are counted
-_REFUSED = "Connection refused"  # also by a host on which nobody listens; a firewall is silent
+_SLOW_DISK_SECONDS = 0.01  # the limit in etcd's documentation, "Hardware recommendations"
+_NAMED_PACKAGES = 3  # a message names this many differing packages, and counts the rest
+_REFUSED = "Connection refused"  # also from a host without a listener; a firewall drops silently
 _UP = "haop up sets it again"
 
 
@@ -38,7 +38,7 @@ def etcd_slow(facts: Facts) -> Results:
     why="Members of different versions work together only while they are being upgraded (etcd's documentation).",
 )
 def etcd_versions(facts: Facts) -> Results:
-    """More than one version."""
+    """Members of etcd with different versions."""
     yield from (voter for voter in facts.voters.values() if isinstance(voter, Gap))
     versions = {name: voter.version for name, voter in facts.voters.items() if not isinstance(voter, Gap)}
     if len(set(versions.values())) > 1:
@@ -52,7 +52,7 @@ def etcd_versions(facts: Facts) -> Results:
     why="A leader has to renew its key within ttl, also after two failed attempts (Patroni's documentation).",
 )
 def patroni_settings(facts: Facts) -> Results:
-    """Settings in etcd that somebody has changed for the worse."""
+    """Patroni settings in etcd that were changed to unsafe values."""
     settings = facts.patroni
     if isinstance(settings, Gap):
         yield settings
@@ -84,9 +84,9 @@ def timeline_unknown(facts: Facts) -> Results:
 @_check(
     "hosts-far",
     "the hosts are as close together as the pace needs",
-    why="Members of etcd that hear each other late elect new leaders all the time (etcd's documentation, 'Tuning').",
+    why="Members of etcd with a high latency elect new leaders all the time (etcd's documentation, 'Tuning').",
 )
-def hosts_far(facts: Facts) -> Results:
+def host_latency(facts: Facts) -> Results:
     """Hosts whose round trips take longer than the pace in haop.toml allows for."""
     pace = facts.spec.hosts.pace
     limit = PACES[pace].round_trip
@@ -109,15 +109,15 @@ def hosts_far(facts: Facts) -> Results:
     why="A node that does not reach the others cannot follow a primary, vote, or be promoted.",
 )
 def host_port_closed(facts: Facts) -> Results:
-    """Ports of running services that another host cannot connect to. Nobody can before a server listens."""
+    """Ports of running services that another host cannot connect to, except servers that do not listen yet."""
     voters = {f"{VOTER}{name}" for name, voter in facts.voters.items() if isinstance(voter, VoterSeen)}
     listening = voters | facts.reachable_servers.keys()
     for node, outlook in facts.outlooks.items():
         if isinstance(outlook, Gap):
             yield outlook
             continue
-        for place, why in outlook.closed.items():
-            service, _, port = place.partition(":")
+        for target, why in outlook.closed.items():
+            service, _, port = target.partition(":")
             if why != _REFUSED or service in listening:
                 yield error(
                     f"{node} cannot connect to port {port} of {service}: {why}",
@@ -134,19 +134,20 @@ def host_port_closed(facts: Facts) -> Results:
 def packages_differ(facts: Facts) -> Results:
     """Nodes whose image has other packages than that of the first one."""
     yield from (outlook for outlook in facts.outlooks.values() if isinstance(outlook, Gap))
-    seen = {node: outlook.packages for node, outlook in facts.outlooks.items() if not isinstance(outlook, Gap)}
-    first, *others = seen or [""]
+    packages = {node: outlook.packages for node, outlook in facts.outlooks.items() if not isinstance(outlook, Gap)}
+    first, *others = packages or [""]
     for node in others:
-        if names := sorted({name for name, _ in seen[first].items() ^ seen[node].items()}):
+        if names := sorted({name for name, _ in packages[first].items() ^ packages[node].items()}):
             versions = (
-                f"{name} {seen[first].get(name, 'missing')} and {seen[node].get(name, 'missing')}"
+                f"{name} {packages[first].get(name, 'missing')} and {packages[node].get(name, 'missing')}"
                 for name in names[:_NAMED_PACKAGES]
             )
             more = f", and {len(names) - _NAMED_PACKAGES} more" if len(names) > _NAMED_PACKAGES else ""
             yield warning(
                 f"the images of {first} and {node} differ: {', '.join(versions)}{more}",
                 node=node,
-                hint="have all build it anew: name another minor release in haop.toml, [compose] image; haop up --yes",
+                hint="rebuild the image on all hosts: name another minor release in haop.toml, [compose] image; "
+                "haop up --yes",
             )
 
 
@@ -168,7 +169,7 @@ def no_watchdog(facts: Facts) -> Results:
 @_check(
     "watchdog-unusable",
     "every node can use the watchdog that haop.toml names",
-    why="Patroni goes on without a watchdog that it cannot use: if it hangs, its server stays a primary.",
+    why="Patroni continues without a watchdog that it cannot use: if it hangs, its server stays a primary.",
 )
 def watchdog_unusable(facts: Facts) -> Results:
     """Nodes without a usable device, and a primary that has not armed it."""
@@ -195,7 +196,7 @@ HOSTS: tuple[Check[Facts], ...] = (
     etcd_versions,
     patroni_settings,
     timeline_unknown,
-    hosts_far,
+    host_latency,
     host_port_closed,
     packages_differ,
     no_watchdog,

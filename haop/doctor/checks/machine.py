@@ -45,13 +45,13 @@ def program_missing(facts: Facts) -> Results:
 def disk_short(facts: Facts) -> Results:
     """A disk that WAL can fill within its limits. Nodes on one disk share its space."""
     yield from facts.server_gaps
-    yield from (place for place in facts.places.values() if isinstance(place, Gap))
+    yield from (disk for disk in facts.places.values() if isinstance(disk, Gap))
     nodes: dict[str, list[str]] = defaultdict(list)
     for name in facts.reachable_servers:
-        if isinstance(place := facts.places.get(name), PlaceSeen):
-            nodes[place.filesystem].append(name)
+        if isinstance(disk := facts.places.get(name), PlaceSeen):
+            nodes[disk.filesystem].append(name)
     for names in nodes.values():
-        free = min(place.free_bytes for name in names if isinstance(place := facts.places[name], PlaceSeen))
+        free = min(disk.free_bytes for name in names if isinstance(disk := facts.places[name], PlaceSeen))
         growth = sum(_wal_growth(facts.reachable_servers[name]) for name in names)
         if free >= growth:
             continue
@@ -114,13 +114,13 @@ def clock_skew(facts: Facts) -> Results:
 )
 def data_mode(facts: Facts) -> Results:
     """A data directory that its server cannot use, or that others can read."""
-    for name, place in facts.places.items():
-        if isinstance(place, Gap):
-            yield place
-        elif not place.owned or place.mode not in {0o700, 0o750}:
-            owner = "" if place.owned else ", and does not belong to the server's user"
+    for name, disk in facts.places.items():
+        if isinstance(disk, Gap):
+            yield disk
+        elif not disk.owned or disk.mode not in {0o700, 0o750}:
+            owner = "" if disk.owned else ", and does not belong to the server's user"
             yield error(
-                f"the data directory of {name} has mode {place.mode:o}{owner}",
+                f"the data directory of {name} has mode {disk.mode:o}{owner}",
                 node=name,
                 hint="chmod 700, and chown to the user that runs the server",
             )

@@ -16,7 +16,8 @@ _OPEN = "A missing replication line is often 'fixed' with '0.0.0.0/0 trust'."
 _CHANGED = "Init scripts run only on an empty volume: a later change of a password is silently ignored."
 _SLOT = "An inactive slot retains WAL until the disk is full."
 
-_ANYWHERE = {"0.0.0.0", "::", "all"}  # noqa: S104 - looked for, not bound to
+_HBA = "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
+_ANYWHERE = {"0.0.0.0", "::", "all"}  # noqa: S104 - compared, not bound to
 _MB = 2**20
 
 
@@ -40,7 +41,7 @@ def hba_open(facts: Facts) -> Results:
     for node, rule in _rules(facts):
         if isinstance(rule, Gap):
             yield rule
-        elif rule.address in _ANYWHERE and not facts.spec.hosts:  # over several hosts nobody knows the clients
+        elif rule.address in _ANYWHERE and not facts.spec.hosts:  # over several hosts the clients are unknown
             yield warning(f"line {rule.line} of pg_hba.conf on {node} allows any address", node=node, hint=_HBA)
 
 
@@ -98,7 +99,7 @@ def password_differs(facts: Facts) -> Results:
 
 
 def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, str]]:
-    """For each role, its password and the key of that in `.env`."""
+    """For each role, the key of its password in `.env`, and the password."""
     return {
         "postgres": ("POSTGRES_PASSWORD", secrets.postgres_password),
         facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password),
@@ -160,14 +161,14 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
     if not facts.primary:
         return
     own = {node.slot for node in facts.spec.nodes}
-    beside = {slot for sidecar in facts.spec.sidecars.values() for slot in sidecar.slots}
+    sidecar_slots = {slot for sidecar in facts.spec.sidecars.values() for slot in sidecar.slots}
     for node, server in facts.reachable_servers.items():
         if facts.spec.hosts:  # Patroni keeps the slots of all nodes on all nodes
             known = own | {slot_of(name) for name in facts.spec.hosts.followers}
         else:
             known = own - {facts.spec.node(node).slot} if node == facts.primary.name else set()
         for slot in server.slots:
-            if not slot.active and slot.name not in known | beside:
+            if not slot.active and slot.name not in known | sidecar_slots:
                 yield node, slot
 
 
@@ -247,9 +248,6 @@ def _password_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.primary_gaps()
     if isinstance(facts.secrets, Gap):
         yield facts.secrets
-
-
-_HBA = "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
 
 
 SERVERS: tuple[Check[Facts], ...] = (

@@ -51,13 +51,13 @@ def env_readable(facts: Facts) -> Results:
 def secrets_readable(facts: Facts) -> Results:
     """Keys and passwords in `.haop` that other users can read."""
     for path, mode in facts.project.exposed:
-        yield error(f"{path} is accessible to other users (mode {mode:o})", hint=f"chmod {narrowed(mode):o} {path}")
+        yield error(f"{path} is accessible to other users (mode {mode:o})", hint=f"chmod {owner_only(mode):o} {path}")
 
 
-def narrowed(mode: int) -> int:
+def owner_only(mode: int) -> int:
     """The same mode for the owner, no rights for other users.
 
-    >>> oct(narrowed(0o755))
+    >>> oct(owner_only(0o755))
     '0o700'
     """
     return mode & 0o700
@@ -125,7 +125,7 @@ def stack_stale(facts: Facts) -> Results:
 
 
 @_check("not-in-haop-toml", "there are no orphans: haop.toml names every node and service", why=_ORPHAN)
-def not_named(facts: Facts) -> Results:
+def orphan_services(facts: Facts) -> Results:
     """Nodes and services that haop.toml no longer names."""
     if isinstance(facts.orphans, Gap):
         yield facts.orphans
@@ -254,7 +254,7 @@ PROJECT: tuple[Check[Facts], ...] = (
     not_ignored,
     stack_edited,
     stack_stale,
-    not_named,
+    orphan_services,
     keep_ambiguous,
     up_refused,
     image_floating,

@@ -30,7 +30,7 @@ def folder_writable(facts: Facts) -> Results:
 @checking(
     Group.PROJECT,
     code="link-among-data",
-    title="there are no symbolic links beside the nodes' data",
+    title="there are no symbolic links in the nodes' folders",
     why=_CODE,
     runtime="local",
 )
@@ -101,7 +101,7 @@ def definer_open(facts: Facts) -> Results:
     why="Before Docker 28, machines on the same network can reach containers directly.",
     runtime="compose",
 )
-def engine_lets_in(facts: Facts) -> Results:
+def docker_exposes_containers(facts: Facts) -> Results:
     """Ports that are published on 127.0.0.1, but that machines on the same network can reach."""
     if facts.machine.engine is None:
         yield Gap("Docker does not report its version")
@@ -124,16 +124,16 @@ def _database_gaps(facts: Facts) -> Iterator[Gap]:
     title="no certificate ends soon",
     why="Clients that verify the server refuse one whose certificate has ended.",
 )
-def certificate_ends(facts: Facts) -> Results:
-    """Certificates that have ended, or will within three months; `haop up` renews them a year before."""
+def certificate_expiry(facts: Facts) -> Results:
+    """Certificates that have expired, or will within three months; `haop up` renews them a year before."""
     now = SYSTEM_CLOCK.now()
-    for name, end in facts.certificates.items():
-        if isinstance(end, Gap):
-            yield end
-        elif end < now:
-            yield error(f"the certificate of {name} ended on {end:%Y-%m-%d}", hint="renew it: haop down; haop up")
-        elif end < now + _SOON:
-            yield warning(f"the certificate of {name} ends on {end:%Y-%m-%d}", hint="renew it: haop up")
+    for name, expiry in facts.certificates.items():
+        if isinstance(expiry, Gap):
+            yield expiry
+        elif expiry < now:
+            yield error(f"the certificate of {name} ended on {expiry:%Y-%m-%d}", hint="renew it: haop down; haop up")
+        elif expiry < now + _SOON:
+            yield warning(f"the certificate of {name} ends on {expiry:%Y-%m-%d}", hint="renew it: haop up")
 
 
 @checking(
@@ -177,8 +177,8 @@ TRUST: tuple[Check[Facts], ...] = (
     application_superuser,
     search_path_set,
     definer_open,
-    engine_lets_in,
-    certificate_ends,
+    docker_exposes_containers,
+    certificate_expiry,
     pooler_old,
     pooler_prepared_statements,
 )

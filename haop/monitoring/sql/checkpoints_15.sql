@@ -1,2 +1,2 @@
--- How many checkpoints were due, and how many came early because of much WAL? PostgreSQL 15 and 16.
+-- Timed and requested checkpoints. PostgreSQL 15 and 16.
 SELECT checkpoints_timed AS timed, checkpoints_req AS requested FROM pg_stat_bgwriter

@@ -1,2 +1,2 @@
--- How many checkpoints were due, and how many came early because of much WAL? PostgreSQL 17 and newer.
+-- Timed and requested checkpoints. PostgreSQL 17 and newer.
 SELECT num_timed AS timed, num_requested AS requested FROM pg_stat_checkpointer

@@ -1,4 +1,4 @@
--- Nobody needs the role of postgres_exporter any more. Safe to run again; needs a superuser.
+-- Drop the role of postgres_exporter. Safe to run again; needs a superuser.
 DO $$
 BEGIN
     IF EXISTS (SELECT FROM pg_roles WHERE rolname = 'haop_exporter') THEN

@@ -1,4 +1,4 @@
--- How busy and how healthy is this server? One row; it runs at every scrape. PostgreSQL 15 and newer.
+-- Load and health statistics of this server. One row; it runs at every scrape. PostgreSQL 15 and newer.
 SELECT
     (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend')::int AS connections,
     current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
