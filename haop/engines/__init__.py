@@ -1,1 +1,4 @@
-"""Engines run services as a replicated cluster. They do not know whether these are containers or processes."""
+"""Replication engines, which run services as one replicated cluster, whether these are containers or processes.
+
+Begin with `base.py`, the protocols. `streaming/` and `patroni/` implement them.
+"""

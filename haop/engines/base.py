@@ -1,4 +1,4 @@
-"""What haop asks of a replication engine: streaming replication, or an HA manager."""
+"""The protocols of a replication engine (streaming replication, or an HA manager), and their plans and results."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -18,8 +18,8 @@ ARCHIVED = "the archive"  # instead of the name of a dead primary
 
 Plan_co = TypeVar("Plan_co", covariant=True)
 Result_co = TypeVar("Result_co", covariant=True)
-QUIET_SECONDS = 1.5  # a standby that confirms no new WAL for this long counts as gone, from the start of that time
-# A node that streams, or is primary, for so long after a restart is not flapping: a guard restarts it at once again.
+QUIET_SECONDS = 1.5  # a standby that confirms no new WAL for this long counts as lost since that time began
+# A node that streams, or is primary, this long after a restart is not flapping: the guard restarts it without backoff.
 SETTLED_SECONDS = 5.0
 REJOIN_SECONDS = 300.0  # time for a node to replay, or to be rewound, before it streams
 # Called with each event ("fenced", "promoted", ...) and its node, as soon as it has happened.
@@ -66,36 +66,36 @@ class Salvage:
         if self.complete:
             return salvaged
         if self.missing_bytes is None:
-            place = f" (it would be in pg_wal of {self.node})" if self.node and self.node != ARCHIVED else ""
-            missing = f"WAL after {self.reached} may be missing on {self.standby}{place}: {self.trouble}"
+            location = f" (it would be in pg_wal of {self.node})" if self.node and self.node != ARCHIVED else ""
+            missing = f"WAL after {self.reached} may be missing on {self.standby}{location}: {self.trouble}"
         else:
-            place = f" (they are in {'' if self.node == ARCHIVED else 'pg_wal of '}{self.node})" if self.node else ""
+            location = f" (they are in {'' if self.node == ARCHIVED else 'pg_wal of '}{self.node})" if self.node else ""
             lacks = f"{self.missing_bytes} bytes of WAL, {self.reached} to {self.end}"
-            missing = f"{lacks}, are missing on {self.standby}{place}: {self.trouble}"
+            missing = f"{lacks}, are missing on {self.standby}{location}: {self.trouble}"
         return f"{salvaged}; {missing}" if self.bytes else missing
 
 
 def ignored(event: str, node: str) -> None:
-    """A `Note` that does nothing."""
+    """The default event callback."""
 
 
 class Move(Protocol[Plan_co, Result_co]):
-    """A change of roles."""
+    """A role change with a plan that can be shown first: switchover, failover, rejoin or rebuild."""
 
     @property
     def plan(self) -> Plan_co:
-        """What `run` would do; changes nothing.
+        """The planned change. Reading it changes nothing.
 
         Raises:
-            Refused: it is not possible, or would lose data.
-            NoPrimary: a node that it needs does not answer.
+            Refused: the change is impossible, or would lose data.
+            NoPrimary: a required node does not answer.
         """
 
     def run(self, progress: Progress, note: Note) -> Result_co:
         """Change the roles.
 
         Raises:
-            HaopError: the message says how far it got, the hint what to do next.
+            HaopError: the message names the failed step, and the hint gives the next command.
         """
 
 
@@ -106,33 +106,33 @@ class Engine(Protocol):
         """One service for each node."""
 
     def places(self) -> Mapping[str, Endpoint]:
-        """The address of each node for the other nodes; also of a cluster that they are filled from."""
+        """The address at which peers reach each node, and the source cluster of a `haop move`."""
 
     def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
         """Query all nodes at once, except `silent` ones, which are known not to answer."""
 
     def check(self, services: Mapping[str, Service]) -> None:
-        """Refuse a change of `haop.toml` that this engine cannot make to a cluster which exists.
+        """Refuse a change of `haop.toml` that this engine cannot apply to an existing cluster.
 
         Raises:
             Refused: nothing was changed.
         """
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
-        """What is wrong with the engine itself, beside what the servers say."""
+        """Findings about the engine itself, in addition to those about the PostgreSQL servers."""
 
     def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        """No other machine's haop changes the cluster while the context is open.
+        """Exclude haop commands on other machines from changing the cluster while the context is open.
 
         Raises:
-            Refused: another one does.
+            Refused: another command holds the lock.
         """
 
     def pause(self, *, on: bool) -> None:
-        """Stop its own automatic failover, or resume it.
+        """Pause or resume the engine's own automatic failover.
 
         Raises:
-            Refused: it has none; the guard has.
+            Refused: the engine has no automatic failover; the guard provides it.
         """
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
@@ -148,13 +148,13 @@ class Engine(Protocol):
         """
 
     def rearrangement(self) -> Move[Sequence[str], None] | None:
-        """The steps that changed hosts need before they get new files, a line for each that clients notice.
+        """The steps that changed hosts need before they get new files; the plan lists those that interrupt clients.
 
         None if the engine runs on one machine.
         """
 
     def record_hosts(self, *, forget_silent: bool) -> None:
-        """Record where the cluster is deployed; with `forget_silent`, without removed hosts that do not answer."""
+        """Record the hosts of the deployment; `forget_silent` drops removed hosts that do not answer."""
 
     def stop(self, node: str) -> None:
         """Stop a node cleanly. To stop all nodes, stop the primary first."""
@@ -197,7 +197,7 @@ class Engine(Protocol):
 
     @property
     def keeper(self) -> "Keeper | None":
-        """For a guard; None if the engine promotes by itself."""
+        """The operations that the guard uses; None if the engine fails over by itself."""
 
     def save_discarded_wal(self) -> str:
         """Save the WAL that a rewind or a rebuild discarded. Returns what was saved, "" if there was none."""
@@ -212,49 +212,49 @@ class Engine(Protocol):
 
 @runtime_checkable
 class Restorable(Protocol):
-    """An engine whose cluster can begin again with restored data."""
+    """An engine whose cluster can be restarted on restored data."""
 
     def begin_again(self, node: str, primary: str) -> tuple[str, str] | None:
-        """Stop all nodes, so that the cluster starts with the data that a restore has made beside those of this one.
+        """Stop all nodes, and arrange that the cluster next starts on the data directory that a restore has made.
 
         Args:
-            node: beside whose data the restored ones are.
-            primary: the node whose data are kept.
+            node: the node whose volume has the restored data directory, next to its current one.
+            primary: the node whose current data directory is kept.
 
         Returns:
-            The node and the folder with the primary's data of before; None if the log of `node` will tell.
+            The node and the path of the primary's previous data directory; None if the log of `node` will name it.
         """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Examined:
-    """What the files of a node say, whether or not its server answers."""
+    """The state of a node according to its data directory, whether or not its server answers."""
 
-    role: Role | None  # in which it would start; None: it has no data
+    role: Role | None  # the role in which the node would start; None: it has no data
     rejoining: bool  # a clone or a rewind is in progress
     follows: str | None = None  # the upstream of a running standby that does not answer
     lacks: bool = False  # that upstream has lost WAL that the standby needs
 
 
 class Keeper(Protocol):
-    """The acts of a guard, for an engine that does not promote by itself. The guard decides when."""
+    """The guard's operations on an engine without automatic failover. The guard decides when to call them."""
 
     def reserve(self) -> None:
         """Reserve disk space for the records of a failover.
 
         Raises:
-            OSError: there is none.
+            OSError: the disk is full.
         """
 
     def stand_by(self, node: str, *, candidate: bool) -> None:
-        """Keep a session on a node for a failover within the next seconds; or end it, if the node is no candidate."""
+        """Keep a spare session on a failover candidate; close the session if the node is not a candidate."""
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
         """Read the files of a node.
 
         Args:
-            node: its name.
-            silent: whether it is running, but its server does not answer.
+            node: the node's name.
+            silent: whether the node is running, but its server does not answer.
             primary: the name, the timeline and the end of the WAL of the primary, if known.
         """
 
@@ -262,10 +262,10 @@ class Keeper(Protocol):
         """Fence, salvage, promote. Unless `certain`, promote only a standby that has all WAL after the salvage."""
 
     def reinstate(self) -> tuple[str, ...]:
-        """Make the fenced primary primary again, if there is certainly no other. Returns the nodes that were fenced."""
+        """Reinstate the fenced primary, if there is certainly no other. Returns the nodes that were fenced."""
 
     def bring_back(self, node: str) -> str | None:
-        """Start a node, or start to make it a standby. Returns what was started; None if that was not necessary."""
+        """Start a node, or begin its rejoin. Returns what was started; None if nothing was necessary."""
 
     def settle_in(self, node: str, since: datetime) -> str:
         """Drop the slots of a node that streams again. Returns how it became a standby."""
@@ -298,14 +298,16 @@ class Switch:
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """What a failover will do, or has done: fence these nodes, then promote that one."""
+    """The plan or the result of a failover: fence the nodes in `fence`, then promote `node`."""
 
     node: str
     fence: tuple[str, ...]
     salvaged: tuple[Salvage, ...] = ()  # from the dead primary; if it lacks WAL, also from the archive
-    ready_sooner: str | None = None  # ready sooner: promoted instead if it has the same WAL after the salvage
+    ready_sooner: str | None = (
+        None  # a standby with less to replay: promoted instead if the salvage gives it the same WAL
+    )
     reinstated: bool = False  # a former primary, reinstated without the writes of later primaries
-    without: tuple[str, ...] = ()  # hosts that are given up; they must not start again with their data
+    without: tuple[str, ...] = ()  # abandoned hosts; they must not start again with their data
 
     def __str__(self) -> str:
         """What was done, for the audit trail."""
@@ -322,7 +324,7 @@ class Promotion:
 
     @property
     def told(self) -> tuple[str, ...]:
-        """What was salvaged, in sentences; if a salvage was complete, only that one."""
+        """The summaries of the salvages; only of the complete ones, if there are any."""
         complete = tuple(each.summary for each in self.salvaged if each.complete)
         return complete or tuple(each.summary for each in self.salvaged)
 
@@ -334,7 +336,7 @@ class Promotion:
 
 @dataclass(frozen=True, slots=True)
 class Rejoining:
-    """What a rejoin will do, in a sentence, and whether it discards writes that only that node has."""
+    """The plan of a rejoin in one sentence, and whether it discards writes that only that node has."""
 
     summary: str
     rewinds: bool = False
@@ -345,20 +347,20 @@ class Rejoining:
 
 @runtime_checkable
 class Replaceable(Protocol):
-    """An engine whose cluster can take the place of another cluster, or give its place to one."""
+    """An engine whose cluster can replace another cluster, or be replaced by one (`haop move`)."""
 
     def follow(self, progress: Progress) -> None:
-        """Copy the cluster that `moved.source` names, and go on replicating from it. Nobody can write here.
+        """Clone the cluster that `moved.source` names, and keep replicating from it as a read-only standby cluster.
 
         Raises:
-            Refused: it has data that cannot follow.
+            Refused: the existing data cannot follow that cluster.
         """
 
     def await_last(self, last: Lsn) -> None:
-        """Wait until every node of the copy that runs has the record at that position.
+        """Wait until every running node of the standby cluster has received the WAL record at `last`.
 
         Raises:
-            HaopError: it does not arrive, or no node runs.
+            HaopError: the record does not arrive, or no node is running.
         """
 
     def retire(self, progress: Progress) -> Lsn:
@@ -369,18 +371,18 @@ class Replaceable(Protocol):
         """
 
     def seal(self) -> None:
-        """From now on no node becomes a primary by itself, whoever starts it and from where.
+        """Prevent every node from becoming a primary, regardless of how and from where it is started.
 
         Raises:
-            HaopError: that is not possible now.
+            HaopError: the cluster cannot be sealed at the moment.
         """
 
     def unsealable(self) -> str | None:
-        """Why `seal` is not possible now; None if it is."""
+        """Why `seal` would fail at the moment; None if it would succeed."""
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
-        """Promote a node that has that record, unless it was done before.
+        """Promote a node that has the WAL record at `last`, unless a node is already promoted.
 
         Raises:
-            HaopError: none has it; nothing was promoted.
+            HaopError: no node has the record; nothing was promoted.
         """

@@ -1,4 +1,4 @@
-"""What all engines do with their nodes: observe them, verify replication, choose a switchover's candidate."""
+"""Node operations that all engines share: observe, verify replication, choose the candidate of a switchover."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +22,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
-_ENDED = {State.STOPPED, State.ABSENT}
+_EXITED = {State.STOPPED, State.ABSENT}
 
 
 class Nodes:
@@ -38,25 +38,25 @@ class Nodes:
         self.sessions = Sessions()
 
     def places(self) -> Mapping[str, Endpoint]:
-        """The address of each node for the other nodes; also of a cluster that they are filled from."""
+        """The address at which peers reach each node, and the source cluster of a `haop move`."""
         source = moved.source(self.project)
         own = {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}
         return {**own, moved.ELSEWHERE: source} if source else own
 
     def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
         """Query all nodes at once, except `silent` ones, which are known not to answer."""
-        return observe_cluster(self.spec, self.runtime, self._ask, self.role_on_disk, silent)
+        return observe_cluster(self.spec, self.runtime, self._query_server, self.role_on_disk, silent)
 
     def connected(self, name: str) -> AbstractContextManager[BoundedConnection]:
-        """A session of the superuser on a node, which must leave its settings alone: see `Sessions`."""
+        """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
         return self.sessions.connected(self.runtime.endpoint(name), self.accounts.admin)
 
-    def _ask(self, name: str) -> Server:
+    def _query_server(self, name: str) -> Server:
         with self.connected(name) as session:
             return observe.ask(session)
 
     def role_on_disk(self, name: str) -> Role | None:
-        """The role in which a node would start with its data; None: it has none, or nobody but the engine knows it."""
+        """The role in which a node would start with its data; None if it has no data, or the role is unknown here."""
         return None
 
 
@@ -71,8 +71,8 @@ def observe_cluster(
 
     Args:
         spec: of the cluster.
-        runtime: that runs it.
-        ask: what the server of a node says of itself; raises `Unanswered`.
+        runtime: runs the nodes.
+        ask: queries the server of a node for its state; raises `Unanswered`.
         role_on_disk: the role in which a node would start; called if a running server refuses haop.
         silent: nodes that are known not to answer; their servers are not queried.
     """
@@ -96,12 +96,12 @@ def _node(
     silent: frozenset[str],
 ) -> NodeStatus:
     endpoint, service = runtime.endpoint(name), runtime.state(name)
-    if reason := _unavailable(service) or ("no answer" if name in silent else None):
+    if reason := _unavailable_reason(service) or ("no answer" if name in silent else None):
         return Unreachable(name=name, endpoint=endpoint, service=service, reason=reason)
     try:
         server = ask(name)
     except Unanswered as error:
-        primarys = error.kind is NoAnswer.DENIED and role_on_disk(name) is Role.PRIMARY
+        has_primary_data = error.kind is NoAnswer.DENIED and role_on_disk(name) is Role.PRIMARY
         return Unreachable(
             name=name,
             endpoint=endpoint,
@@ -109,13 +109,13 @@ def _node(
             reason=error.message,
             kind=error.kind,
             code=error.code,
-            has_primary_data=primarys,
+            has_primary_data=has_primary_data,
         )
     return Reachable(name=name, endpoint=endpoint, service=service, server=server)
 
 
-def _unavailable(service: ServiceState) -> str | None:
-    """Why that server cannot answer; None if it should."""
+def _unavailable_reason(service: ServiceState) -> str | None:
+    """Why the server of a service in this state cannot answer; None if it should answer."""
     match service.state:
         case State.ABSENT:
             return "no data yet"
@@ -136,8 +136,8 @@ def verify_replay(nodes: Nodes, observed: ClusterStatus) -> None:
         DeadlineExceeded: a standby has not.
     """
     assert observed.primary
-    with connected(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as link:
-        token = replication.write_token(link, f"haop {SYSTEM_CLOCK.now().isoformat()}")
+    with connected(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as connection:
+        token = replication.write_token(connection, f"haop {SYSTEM_CLOCK.now().isoformat()}")
     await_replay(nodes, token, observed.replaying)
 
 
@@ -148,9 +148,9 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
         DeadlineExceeded: a standby has not.
     """
     for standby in standbys:
-        with connected(standby.endpoint, nodes.accounts.admin) as link:
+        with connected(standby.endpoint, nodes.accounts.admin) as connection:
             wait_until(
-                partial(replication.replayed, link, position),
+                partial(replication.replayed, connection, position),
                 deadline=_REPLAY_SECONDS,
                 pause=0.005,
                 waiting_for=f"{standby.name} to replay {position}",
@@ -159,10 +159,10 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
 
 
 def have_started(nodes: Nodes, names: Iterable[str]) -> bool:
-    """Whether each of these nodes answers, or has ended."""
+    """Whether each of these nodes answers, or has exited."""
     observed = nodes.observe()
     found = [observed.node(name) for name in names]
-    return all(isinstance(node, Reachable) or node.service.state in _ENDED for node in found)
+    return all(isinstance(node, Reachable) or node.service.state in _EXITED for node in found)
 
 
 def choose(status: ClusterStatus, to: str | None, ready: Collection[str] = ()) -> Switch:

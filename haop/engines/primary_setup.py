@@ -13,37 +13,37 @@ from haop.project import Project, Secrets
 from haop.project.audit import record
 from haop.system import state_file
 
-_KNOWN = "secrets/superuser_password"
+_KNOWN_FILE = "secrets/superuser_password"
 
 
-def make_roles(nodes: Nodes, link: BoundedConnection) -> None:
+def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
     """Create missing roles, and remove limits that would stop haop's own from connecting."""
-    own, spec = nodes.secrets, nodes.spec
+    secrets, spec = nodes.secrets, nodes.spec
     roles.ensure_roles(
-        link,
+        connection,
         {
-            "owner": (spec.owner, own.database_password),
-            "replication": (own.replication_user, own.replication_password),
-            "rewind": (own.rewind_user, own.rewind_password),
-            "monitor": (own.monitor_user, own.monitor_password),
+            "owner": (spec.owner, secrets.database_password),
+            "replication": (secrets.replication_user, secrets.replication_password),
+            "rewind": (secrets.rewind_user, secrets.rewind_password),
+            "monitor": (secrets.monitor_user, secrets.monitor_password),
         },
         adopted=bool(spec.adopted),
     )
-    if freed := roles.free(link, own.replication_user, nodes.accounts.own_roles):
+    if freed := roles.free(connection, secrets.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 
 
-def set_passwords(nodes: Nodes, link: BoundedConnection) -> None:
+def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
     """Set changed passwords of `.env`, except the superuser's."""
-    own = nodes.secrets
+    secrets = nodes.secrets
     changed = roles.ensure_passwords(
-        link,
+        connection,
         {
-            nodes.spec.owner: own.database_password,
-            own.replication_user: own.replication_password,
-            own.rewind_user: own.rewind_password,
-            own.monitor_user: own.monitor_password,
-            roles.READER: own.reader_password,
+            nodes.spec.owner: secrets.database_password,
+            secrets.replication_user: secrets.replication_password,
+            secrets.rewind_user: secrets.rewind_password,
+            secrets.monitor_user: secrets.monitor_password,
+            roles.READER: secrets.reader_password,
         },
     )
     if changed:
@@ -53,10 +53,10 @@ def set_passwords(nodes: Nodes, link: BoundedConnection) -> None:
 def make_database(nodes: Nodes) -> None:
     """Create the application's database, its owner's rights, and the role with which haop reads its contents."""
     spec = nodes.spec
-    with link_to(nodes, primary_of(nodes)) as link:
-        link.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
-        changes = roles.ensure_database(link, spec.database, spec.owner, nodes.secrets.monitor_user)
-        roles.ensure_reader(link, nodes.secrets.reader_password)
+    with link_to(nodes, primary_of(nodes)) as connection:
+        connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
+        changes = roles.ensure_database(connection, spec.database, spec.owner, nodes.secrets.monitor_user)
+        roles.ensure_reader(connection, nodes.secrets.reader_password)
     if changes:
         record(nodes.project, "change database", changes)
 
@@ -103,7 +103,7 @@ def restore_access(nodes: Nodes) -> bool:
 
 
 def previous(nodes: Nodes, node: Unreachable) -> str | None:
-    """The former password of the superuser that a node accepts; None if it accepts none that haop remembers."""
+    """The previous superuser password that a node accepts; None if it accepts none of the recorded ones."""
     for password in _known_passwords(nodes.project):
         with suppress(ConnectionFailed), connected(node.endpoint, replace(nodes.accounts.admin, password=password)):
             return password
@@ -111,21 +111,21 @@ def previous(nodes: Nodes, node: Unreachable) -> str | None:
 
 
 def remember(project: Project, secrets: Secrets) -> None:
-    """The servers accept the superuser's password of `.env`: the next change starts from it."""
+    """Record that the servers accept the superuser password of `.env`: the next password change logs in with it."""
     _remember(project, secrets.postgres_password)
 
 
 def _known_passwords(project: Project) -> tuple[str, ...]:
     """The superuser's last valid password; during a change, preceded by the new one."""
     try:
-        return tuple((project.state / _KNOWN).read_text(encoding="utf-8").split("\n"))
+        return tuple((project.state / _KNOWN_FILE).read_text(encoding="utf-8").split("\n"))
     except FileNotFoundError:
         return ()
 
 
 def _remember(project: Project, *passwords: str) -> None:
-    """Write them atomically, readable only by the owner of the project."""
+    """Write the passwords atomically, readable only by the owner of the project."""
     if _known_passwords(project) != passwords:
-        known = project.state / _KNOWN
+        known = project.state / _KNOWN_FILE
         known.parent.mkdir(mode=0o700, exist_ok=True)
         state_file.replace(known, "\n".join(passwords), mode=0o600)

@@ -1,1 +1,1 @@
-"""The client of etcd, and HTTPS with the cluster's certificates, which Patroni's REST API uses too."""
+"""The etcd client (`client.py`), and HTTPS with the cluster's certificates (`https.py`), also for Patroni's API."""

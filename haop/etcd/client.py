@@ -1,4 +1,4 @@
-"""Requests to etcd: the health of members, keys, the NOSPACE alarm; and its log format."""
+"""A client for etcd's JSON gateway: keys, the audit journal, member health, the NOSPACE alarm; etcd's log format."""
 
 import json
 import re
@@ -18,38 +18,49 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import VoterSeen
 from haop.model.service import Endpoint
 
-_SILENT: set[Endpoint] = set()  # they did not answer their last request
+_SILENT: set[Endpoint] = set()  # members that did not answer their last request
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"
-
 _LEVELS = {"debug": "DEBUG", "info": "INFO", "warn": "WARNING", "error": "ERROR", "fatal": "FATAL"}
-_OMITTED = {"caller", "logger", "stacktrace"}  # places in etcd's source
+_OMITTED = {"caller", "logger", "stacktrace"}  # locations in etcd's source code
+_WORK_SECONDS = 300.0  # to compact or defragment a database of etcd's full quota, 2 GB
+_WRITE_SECONDS = 1.0  # for the journal: a command waits for the write, but does not depend on it
 
-_WORK_SECONDS = 300.0  # to compact or to rewrite a file of etcd's quota, 2 GB
 
-_WRITE_SECONDS = 1.0  # a command waits for it, and does not need it
+class Condition(Enum):
+    """The health of an etcd member."""
+
+    WELL = auto()
+    FULL = auto()  # it has quorum, but refuses writes (alarm NOSPACE)
+    SILENT = auto()  # it does not answer, or has no quorum
+
+
+def members(spec: ClusterSpec) -> list[Endpoint]:
+    """The client addresses of the members, in the order of haop.toml; empty for a cluster on one machine."""
+    places = spec.hosts
+    return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters] if places else []
 
 
 def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
-    """The order in which to ask them: a host that is off costs a timeout for each request."""
+    """Sort members that failed their last request to the end: a host that is down costs a timeout per request."""
     return sorted(members, key=lambda member: member in _SILENT)
 
 
-def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Ask the first member that answers and has a majority ("API reference").
+def ask(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Send a request to the first member that answers and has quorum (etcd's documentation, "API reference").
 
     Args:
-        members: their addresses for clients.
-        tls: the folder of the cluster's authority.
-        what: the path of the request below /v3/.
-        document: its arguments.
+        members: the client addresses of the members.
+        tls: the folder of the cluster's certificate authority.
+        path: the path of the request below /v3/.
+        document: the body of the request.
 
     Raises:
-        ConnectionFailed: none does.
+        ConnectionFailed: no member accepts the request.
     """
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
     for member in silent_last(members):
         try:
-            answer = https.ask(member, tls, f"/v3/{what}", method="POST", document=document)
+            answer = https.ask(member, tls, f"/v3/{path}", method="POST", document=document)
         except ConnectionFailed as error:
             silent = error
             _SILENT.add(member)
@@ -63,8 +74,17 @@ def ask(members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str
 
 def read(members: Sequence[Endpoint], tls: Path, key: str) -> dict[str, Any] | None:
     """The JSON document with that key; None if there is none."""
-    found = ask(members, tls, "kv/range", {"key": _coded(key)}).get("kvs")
+    found = ask(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")
     return dict(json.loads(b64decode(found[0]["value"]))) if found else None
+
+
+def below(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
+    """The values of all keys under a prefix that ends in a slash, indexed by the rest of the key."""
+    found = ask(members, tls, "kv/range", {"key": _base64(prefix), "range_end": _base64(f"{prefix[:-1]}0")})
+    return {
+        b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
+        for each in found.get("kvs", ())
+    }
 
 
 def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[str, Any]) -> None:
@@ -72,58 +92,66 @@ def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[st
     put(members, tls, key, json.dumps(document))
 
 
-def below(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
-    """The texts whose keys begin with a prefix that ends in a slash, by the rest of their keys."""
-    found = ask(members, tls, "kv/range", {"key": _coded(prefix), "range_end": _coded(f"{prefix[:-1]}0")})
-    return {
-        b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
-        for each in found.get("kvs", ())
-    }
-
-
-def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int) -> None:
-    """Write a key that expires after so many seconds, unless it exists."""
-    lease = ask(members, tls, "lease/grant", {"TTL": seconds})["ID"]
-    free = {"key": _coded(key), "target": "VERSION", "result": "EQUAL", "version": 0}
-    write = {"request_put": {"key": _coded(key), "value": _coded(text), "lease": lease}}
-    ask(members, tls, "kv/txn", {"compare": [free], "success": [write]})
-
-
-def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
-    """Read a key, then ask whether its holder has ended, then delete that revision. Returns whether it is gone."""
-    if not (found := ask(members, tls, "kv/range", {"key": _coded(key)}).get("kvs")):
-        return True
-    if not has_ended(b64decode(found[0]["value"]).decode()):
-        return False
-    same = {"key": _coded(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
-    delete = {"request_delete_range": {"key": _coded(key)}}
-    return bool(ask(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
-
-
 def put(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
-    """Replace the text with that key."""
-    ask(members, tls, "kv/put", {"key": _coded(key), "value": _coded(text)})
+    """Set the value of a key."""
+    ask(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text)})
 
 
 def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
     """Delete that key, if there is one."""
-    ask(members, tls, "kv/deleterange", {"key": _coded(key)})
+    ask(members, tls, "kv/deleterange", {"key": _base64(key)})
 
 
-def _coded(text: str) -> str:
-    return b64encode(text.encode()).decode()
+def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int) -> None:
+    """Create a key with a lease of `seconds`, unless the key exists."""
+    lease = ask(members, tls, "lease/grant", {"TTL": seconds})["ID"]
+    free = {"key": _base64(key), "target": "VERSION", "result": "EQUAL", "version": 0}
+    write = {"request_put": {"key": _base64(key), "value": _base64(text), "lease": lease}}
+    ask(members, tls, "kv/txn", {"compare": [free], "success": [write]})
 
 
-def position(member: Endpoint, tls: Path) -> int:
-    """How much a member knows, whether or not there is a majority; -1 if it does not answer."""
-    try:
-        return int(ask([member], tls, "maintenance/status", {})["raftIndex"])
-    except ConnectionFailed:
-        return -1
+def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
+    """Delete a key if its holder has exited and the key has not changed since. Returns whether the key is gone."""
+    if not (found := ask(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")):
+        return True
+    if not has_ended(b64decode(found[0]["value"]).decode()):
+        return False
+    same = {"key": _base64(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
+    delete = {"request_delete_range": {"key": _base64(key)}}
+    return bool(ask(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
+
+
+def add(members: Sequence[Endpoint], tls: Path, folder: str, documents: Mapping[str, Any], oldest: str) -> None:
+    """Write journal entries by name under `folder`, and delete the entries whose names sort before `oldest`.
+
+    Raises:
+        ConnectionFailed: no member accepts the transaction.
+    """
+    puts = [
+        {"request_put": {"key": _base64(folder + name), "value": _base64(json.dumps(document))}}
+        for name, document in documents.items()
+        if name >= oldest
+    ]
+    delete = {"request_delete_range": {"key": _base64(folder), "range_end": _base64(folder + oldest)}}
+    _transact(members, tls, {"success": [delete, *puts]}, _WRITE_SECONDS)
+
+
+def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list[list[bytes]]:
+    """The values under each prefix. The read is serializable, so a member without quorum answers too.
+
+    Raises:
+        ConnectionFailed: no member answers.
+    """
+    ranges = [
+        {"request_range": {"key": _base64(prefix), "range_end": _base64(f"{prefix}~"), "serializable": True}}
+        for prefix in prefixes
+    ]
+    answers = _transact(members, tls, {"success": ranges}, https.SECONDS)["responses"]
+    return [[b64decode(each.get("value", "")) for each in one["response_range"].get("kvs", ())] for one in answers]
 
 
 def votes(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
-    """Whether a member answers in time and knows a leader, so that there is a majority."""
+    """Whether a member answers in time and has a leader, which implies quorum."""
     try:
         answer = https.ask(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
@@ -133,29 +161,54 @@ def votes(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
     return isinstance(answer.body, dict) and answer.body.get("health") == "true"
 
 
+def conditions(endpoints: Sequence[Endpoint], tls: Path, seconds: Sequence[float] = ()) -> Mapping[Endpoint, Condition]:
+    """Probe all members in parallel; `seconds` has the timeout of each member."""
+    with ThreadPoolExecutor(len(endpoints), thread_name_prefix="etcd") as pool:
+        found = pool.map(_condition, endpoints, repeat(tls), seconds or repeat(https.SECONDS))
+        return dict(zip(endpoints, found, strict=True))
+
+
+def position(member: Endpoint, tls: Path) -> int:
+    """The Raft index of a member, with or without quorum; -1 if the member does not answer."""
+    try:
+        return int(ask([member], tls, "maintenance/status", {})["raftIndex"])
+    except ConnectionFailed:
+        return -1
+
+
 def examine(member: Endpoint, tls: Path) -> VoterSeen:
-    """Its version, and what it has measured since it started.
+    """A member's version, and its mean WAL fsync time since it started.
 
     Raises:
-        ConnectionFailed: it does not answer.
+        ConnectionFailed: the member does not answer.
     """
     metrics = str(https.ask(member, tls, "/metrics").body)
     version = https.ask(member, tls, "/version").body
     return VoterSeen(version=str(version["etcdserver"]), fsync_seconds=_mean(metrics, _FSYNC))
 
 
-def _mean(metrics: str, name: str) -> float:
-    r"""The mean of a histogram; 0 if it is empty or missing.
+def make_room(endpoints: Sequence[Endpoint], tls: Path) -> None:
+    """Compact old revisions, defragment one member after the other, and disarm the alarm. No key is changed.
 
-    >>> _mean("wait_sum 3\nwait_count 2", "wait")
-    1.5
+    Raises:
+        ConnectionFailed: etcd has no quorum, or a step failed.
     """
-    found = dict(re.findall(rf"^{name}_(sum|count) (\S+)$", metrics, re.MULTILINE))
-    return float(found.get("sum", 0)) / max(1.0, float(found.get("count", 0)))
+    answering = [member for member, found in conditions(endpoints, tls).items() if found is not Condition.SILENT]
+    if not answering:
+        raise ConnectionFailed("etcd has no majority")
+    first = answering[0]
+    revision = _maintenance_request(first, tls, "maintenance/status", {})["header"]["revision"]
+    with suppress(ConnectionFailed):  # etcd refuses a revision that is already compacted
+        _maintenance_request(first, tls, "kv/compaction", {"revision": revision, "physical": True})
+    for member in answering:
+        _maintenance_request(member, tls, "maintenance/defragment", {})
+    for alarm in _maintenance_request(first, tls, "maintenance/alarm", {"action": "GET"}).get("alarms", ()):
+        if alarm["alarm"] == "NOSPACE":
+            _maintenance_request(first, tls, "maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
 
 
 def as_postgres(line: str) -> str:
-    """An entry in the format of PostgreSQL's log; any other line as it is.
+    """Convert an etcd log entry to PostgreSQL's log format; return any other line unchanged.
 
     >>> as_postgres('{"level":"warn","ts":"2026-11-24T09:00:00.123456+0100","caller":"a.go","msg":"slow","took":"2s"}')
     '2026-11-24 08:00:00.123 UTC [1] WARNING:  slow took=2s'
@@ -172,25 +225,13 @@ def as_postgres(line: str) -> str:
     return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03} UTC [1] {level}:  {' '.join(text.split())}"
 
 
-class Condition(Enum):
-    """How a member is."""
-
-    WELL = auto()
-    FULL = auto()  # it has a majority, but refuses writes
-    SILENT = auto()  # it does not answer, or has no majority
-
-
-def members(spec: ClusterSpec) -> list[Endpoint]:
-    """Where the members answer, in the order of haop.toml; none on one machine."""
-    places = spec.hosts
-    return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters] if places else []
-
-
-def conditions(asked: Sequence[Endpoint], tls: Path, seconds: Sequence[float] = ()) -> Mapping[Endpoint, Condition]:
-    """Ask them all at once; `seconds` is the timeout of each."""
-    with ThreadPoolExecutor(len(asked), thread_name_prefix="etcd") as pool:
-        found = pool.map(_condition, asked, repeat(tls), seconds or repeat(https.SECONDS))
-        return dict(zip(asked, found, strict=True))
+def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
+    for member in silent_last(members):
+        with suppress(ConnectionFailed):
+            answer = https.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
+            if answer.accepted:
+                return answer.body
+    raise ConnectionFailed("no member of etcd answers")
 
 
 def _condition(member: Endpoint, tls: Path, seconds: float) -> Condition:
@@ -204,70 +245,22 @@ def _condition(member: Endpoint, tls: Path, seconds: float) -> Condition:
     return Condition.SILENT
 
 
-def make_room(asked: Sequence[Endpoint], tls: Path) -> None:
-    """Drop old revisions, defragment one member after the other, and disarm the alarm. No key is changed.
-
-    Raises:
-        ConnectionFailed: etcd has no majority, or a step failed.
-    """
-    answering = [member for member, found in conditions(asked, tls).items() if found is not Condition.SILENT]
-    if not answering:
-        raise ConnectionFailed("etcd has no majority")
-    first = answering[0]
-    revision = _ask(first, tls, "maintenance/status", {})["header"]["revision"]
-    with suppress(ConnectionFailed):  # it refuses a revision that is compacted already
-        _ask(first, tls, "kv/compaction", {"revision": revision, "physical": True})
-    for member in answering:
-        _ask(member, tls, "maintenance/defragment", {})
-    for alarm in _ask(first, tls, "maintenance/alarm", {"action": "GET"}).get("alarms", ()):
-        if alarm["alarm"] == "NOSPACE":
-            _ask(first, tls, "maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
-
-
-def _ask(member: Endpoint, tls: Path, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-    answer = https.ask(member, tls, f"/v3/{what}", method="POST", document=document, seconds=_WORK_SECONDS)
+def _maintenance_request(member: Endpoint, tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+    answer = https.ask(member, tls, f"/v3/{path}", method="POST", document=document, seconds=_WORK_SECONDS)
     if not answer.accepted or not isinstance(answer.body, dict):
         raise ConnectionFailed(f"etcd on {member}: {answer.body}")
     return answer.body
 
 
-def add(members: Sequence[Endpoint], tls: Path, folder: str, documents: Mapping[str, Any], oldest: str) -> None:
-    """Write documents by their names, and delete those whose names sort before `oldest`.
+def _mean(metrics: str, name: str) -> float:
+    r"""The mean of a histogram; 0 if it is empty or missing.
 
-    Raises:
-        ConnectionFailed: no member accepts that.
+    >>> _mean("wait_sum 3\nwait_count 2", "wait")
+    1.5
     """
-    puts = [
-        {"request_put": {"key": _coded_entry(folder + name), "value": _coded_entry(json.dumps(document))}}
-        for name, document in documents.items()
-        if name >= oldest
-    ]
-    delete = {"request_delete_range": {"key": _coded_entry(folder), "range_end": _coded_entry(folder + oldest)}}
-    _transact(members, tls, {"success": [delete, *puts]}, _WRITE_SECONDS)
+    found = dict(re.findall(rf"^{name}_(sum|count) (\S+)$", metrics, re.MULTILINE))
+    return float(found.get("sum", 0)) / max(1.0, float(found.get("count", 0)))
 
 
-def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list[list[bytes]]:
-    """For each prefix, the values of the keys that have it; also from a member without a majority.
-
-    Raises:
-        ConnectionFailed: no member answers.
-    """
-    ranges = [
-        {"request_range": {"key": _coded_entry(prefix), "range_end": _coded_entry(f"{prefix}~"), "serializable": True}}
-        for prefix in prefixes
-    ]
-    answers = _transact(members, tls, {"success": ranges}, https.SECONDS)["responses"]
-    return [[b64decode(each.get("value", "")) for each in one["response_range"].get("kvs", ())] for one in answers]
-
-
-def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
-    for member in silent_last(members):
-        with suppress(ConnectionFailed):
-            answer = https.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
-            if answer.accepted:
-                return answer.body
-    raise ConnectionFailed("no member of etcd answers")
-
-
-def _coded_entry(text: str) -> str:
+def _base64(text: str) -> str:
     return b64encode(text.encode()).decode()

@@ -1,4 +1,4 @@
-"""Asks Patroni, and etcd, over HTTPS; both sides show a certificate of the cluster's authority."""
+"""HTTPS requests to Patroni and etcd, with mutual TLS under the cluster's certificate authority."""
 
 import http.client
 import json
@@ -17,19 +17,18 @@ SECONDS = 3.0
 
 
 def port_of(node: NodeSpec) -> int:
-    """The port of Patroni's REST interface."""
+    """The port of Patroni's REST API."""
     return node.port + REST_AFTER
 
 
 class Answer(NamedTuple):
-    """What was answered: the HTTP status, and the document or the text."""
+    """The HTTP status, and the body as parsed JSON or as text."""
 
     status: int
     body: Any
 
     @property
     def accepted(self) -> bool:
-        """Whether the request was accepted."""
         return 200 <= self.status < 300
 
 
@@ -46,16 +45,16 @@ def ask(
     """Send one request.
 
     Args:
-        server: its address, which its certificate must have.
-        tls: the folder with the authority's certificate, and haop's own with its key.
+        server: the address; the server's certificate must name it.
+        tls: the folder with the CA certificate, and haop's client certificate and key.
         path: of the request.
-        method: of HTTP.
+        method: the HTTP method.
         document: sent as JSON.
-        seconds: how long each step may take.
-        client: the name of the certificate that haop shows.
+        seconds: the timeout of each socket operation.
+        client: the name of the client certificate.
 
     Raises:
-        ConnectionFailed: no answer, or none that its certificate proves.
+        ConnectionFailed: the server does not answer, or its certificate is not valid.
     """
     connection = http.client.HTTPSConnection(server.host, server.port, timeout=seconds, context=_context(tls, client))
     body = None if document is None else json.dumps(document)

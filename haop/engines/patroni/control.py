@@ -29,13 +29,11 @@ _LEASE_SECONDS, _RENEWAL_SECONDS = 15, 4.0
 _CHANGE_SECONDS = 60.0
 
 
-# One haop command at a time changes a cluster over several hosts, whoever runs it and wherever: a lock in etcd.
-#
-# It lies there under a lease. A command that is killed, or a laptop that is closed, frees it after some seconds.
-
-
 class SharedLock:
-    """The lock of one cluster, for one command."""
+    """A lock in etcd that admits one haop command at a time, from any operator and machine.
+
+    The key has a lease, so it expires some seconds after a command is killed or its machine is suspended.
+    """
 
     def __init__(self, members: Sequence[Endpoint], tls: Path, key: str, record: Mapping[str, str]) -> None:
         self._members = members
@@ -43,11 +41,11 @@ class SharedLock:
         self._key = b64encode(key.encode()).decode()
         self._record = record
         self._lease = ""
-        self.lost = False  # its lease ended while the command ran: this machine slept, or was cut off
-        self._over = threading.Event()
+        self.lost = False  # the lease expired while the command ran: this machine was suspended or partitioned
+        self._released = threading.Event()
 
     def acquire(self) -> bool:
-        """Hold it from now on. False if etcd has no majority, as in a cluster that has not been started yet.
+        """Take the lock. Returns False if etcd has no quorum, as in a cluster that has not been started yet.
 
         Raises:
             Refused: another command holds it.
@@ -74,7 +72,7 @@ class SharedLock:
             holder = json.loads(b64decode(found["value"]))
             if holder.get("place") != self._record["place"]:
                 raise _refusal(holder)
-            # A command of this very folder, which this one has locked: it was killed, or etcd ended before it did.
+            # The holder ran in this project folder, whose local lock we hold: it was killed, or etcd stopped first.
             self._ask("lease/revoke", {"ID": found["lease"]})
             return self.acquire()
         self._lease = lease
@@ -82,25 +80,25 @@ class SharedLock:
         return True
 
     def release(self) -> None:
-        """Free it, if this command holds it."""
-        self._over.set()
+        """Release the lock, if this command holds it."""
+        self._released.set()
         if self._lease:
-            with suppress(ConnectionFailed):  # its lease ends soon
+            with suppress(ConnectionFailed):  # the lease expires soon
                 self._ask("lease/revoke", {"ID": self._lease})
             self._lease = ""
 
     def _renew(self) -> None:
-        """Until the end, or until another command may hold it: then this one is interrupted as by Ctrl-C."""
-        while not self._over.wait(_RENEWAL_SECONDS):
+        """Renew the lease until the lock is released. If the lease has expired, interrupt this command with SIGINT."""
+        while not self._released.wait(_RENEWAL_SECONDS):
             with suppress(ConnectionFailed):
                 if not self._ask("lease/keepalive", {"ID": self._lease}).get("result", {}).get("TTL"):
-                    self.lost = not self._over.is_set()
+                    self.lost = not self._released.is_set()
                     break
         if self.lost:
             signal.raise_signal(signal.SIGINT)
 
-    def _ask(self, what: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        return client.ask(self._members, self._tls, what, document)
+    def _ask(self, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+        return client.ask(self._members, self._tls, path, document)
 
 
 def _refusal(holder: Mapping[str, str]) -> Refused:
@@ -113,18 +111,17 @@ def _refusal(holder: Mapping[str, str]) -> Refused:
 
 
 class PatroniNodes(Nodes):
-    """The nodes of a Patroni cluster, and its REST interface."""
+    """The nodes of a Patroni cluster, and their REST API."""
 
     lock: SharedLock | None = None  # of the command in progress
 
     @property
     def hosts(self) -> HostsRuntime:
-        """The runtime."""
         assert isinstance(self.runtime, HostsRuntime), "Patroni runs on hosts"
         return self.runtime
 
     def services(self, *, new: bool = False) -> Mapping[str, Service]:
-        """The members of etcd, then the nodes; with `new`, as they start when there is no database yet."""
+        """The etcd members, then the nodes; with `new`, configured to bootstrap a database."""
         from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         tls = self.project.tls
@@ -133,16 +130,16 @@ class PatroniNodes(Nodes):
         return services.services(self.spec, self.secrets, tls, moved.source(self.project), new=new)
 
     def voters(self) -> list[Endpoint]:
-        """Where the members of etcd answer, in the order of haop.toml."""
-        places = self.spec.hosts
-        return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters]
+        """The client addresses of the etcd members, in the order of haop.toml."""
+        hosts = self.spec.hosts
+        return [Endpoint(hosts.host(voter).address, hosts.etcd_port) for voter in hosts.voters]
 
     def key(self, name: str = "") -> str:
-        """The key in etcd with that name."""
+        """The full name of a key under this cluster's prefix in etcd."""
         return f"/haop/{self.spec.name}/{name}"
 
     def role_on_disk(self, name: str) -> Role | None:
-        """Primary, if its Patroni says so: that needs no password. Otherwise only a majority knows."""
+        """Primary if the node's Patroni reports that, which needs no password; else None: only the quorum knows."""
         with suppress(ConnectionFailed):
             if any(node.name == name for node in self.spec.nodes) and self.ask(name, "/primary").accepted:
                 return Role.PRIMARY
@@ -155,28 +152,28 @@ class PatroniNodes(Nodes):
             "actor": actor(),
             "machine": platform.node(),
             "since": SYSTEM_CLOCK.now().isoformat(),
-            "place": self._place(),
+            "place": self._folder_id(),
         }
         return SharedLock(self.voters(), self.project.tls, self.key("command"), record)
 
-    def _place(self) -> str:
-        """What only this folder on this machine has, since it was switched on."""
+    def _folder_id(self) -> str:
+        """An identifier of this project folder on this machine, unique until the next boot."""
         folder, booted = self.project.root.stat(), Path("/proc/sys/kernel/random/boot_id")
         return f"{booted.read_text().strip() if booted.exists() else platform.node()}:{folder.st_dev}:{folder.st_ino}"
 
     def ask(self, node: str, path: str, *, method: str = "GET", **more: Any) -> Answer:
-        """Ask the Patroni of one node.
+        """Send a request to the REST API of one node.
 
         Raises:
-            ConnectionFailed: it does not answer.
+            ConnectionFailed: its Patroni does not answer.
         """
-        place = Endpoint(self.runtime.endpoint(node).host, https.port_of(self.spec.node(node)))
-        return https.ask(place, self.project.tls, path, method=method, **more)
+        address = Endpoint(self.runtime.endpoint(node).host, https.port_of(self.spec.node(node)))
+        return https.ask(address, self.project.tls, path, method=method, **more)
 
     def request(self, node: str, path: str, document: Mapping[str, Any] | None = None, method: str = "POST") -> None:
-        """Ask for a change. That it was accepted does not tell that it is done: wait for what is observed.
+        """Request a change. Patroni may accept it before it is done, so the caller must wait for the effect.
 
-        Patroni gives up waiting for a slow change, such as a long shutdown checkpoint, and goes on with it.
+        Patroni stops waiting for a slow change, such as a long shutdown checkpoint, but still carries it out.
 
         Raises:
             HaopError: Patroni refuses, with its reason.
@@ -185,7 +182,7 @@ class PatroniNodes(Nodes):
             answer = self.ask(node, path, method=method, document=document or {}, seconds=_CHANGE_SECONDS)
         except ConnectionFailed as error:
             if isinstance(error.__cause__, TimeoutError):
-                return  # it has the request, and goes on
+                return  # Patroni has received the request, and is carrying it out
             raise
         if not answer.accepted and "status unknown" not in str(answer.body):
             raise HaopError(f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs")
@@ -194,7 +191,7 @@ class PatroniNodes(Nodes):
         """A node whose Patroni answers.
 
         Raises:
-            ConnectionFailed: none does.
+            ConnectionFailed: no Patroni answers.
         """
         problem: ConnectionFailed | None = None
         for node in self.spec.nodes:
@@ -211,24 +208,24 @@ class PatroniNodes(Nodes):
         """The role of each member, as the Patroni of that node reads it from etcd.
 
         Raises:
-            ConnectionFailed: it does not answer.
+            ConnectionFailed: that Patroni does not answer.
         """
         return {each["name"]: each["role"] for each in self.ask(node, "/cluster").body["members"]}
 
     def lacks_candidate(self, status: ClusterStatus) -> bool:
         """Whether Patroni would promote none of the standbys, because etcd does not name it as synchronous yet.
 
-        The servers know it some seconds earlier: in between, writes wait for a standby that could not replace the
-        primary.
+        `synchronous_standby_names` changes some seconds earlier: in between, writes wait for a standby that could not
+        replace the primary.
         """
         if not (self.sync and status.primary and status.standbys):
             return False
         return not {"sync_standby", "quorum_standby"} & {*self.members(status.primary.name).values()}
 
     def look_now(self, node: str) -> None:
-        """Have that Patroni look at the cluster at once, not after its `loop_wait`, if it answers.
+        """Make a node's Patroni run its HA loop at once instead of after `loop_wait`, if it answers.
 
-        It does so for every change of its configuration, also for one that removes what is not there.
+        Any change of the configuration wakes the loop, even the removal of a key that does not exist.
         """
         with suppress(ConnectionFailed):
             self.ask(node, "/config", method="PATCH", document={"nothing": None})
@@ -241,14 +238,14 @@ class PatroniNodes(Nodes):
         hurry: bool = False,
         meanwhile: Callable[[ClusterStatus], None] | None = None,
     ) -> ClusterStatus:
-        """Wait until these nodes stream from the primary, and one may replace it; Patroni makes them follow.
+        """Wait until these nodes stream from the primary, and Patroni has a failover candidate.
 
-        A standby tells etcd its state, the primary makes its slot and names it as synchronous, each at the next look:
-        with `hurry` they look all the time. Not in a drill, which measures what Patroni does by itself.
-        `meanwhile` gets each status that is not there yet.
+        Each of these steps waits for an HA loop: the standby writes its state to etcd, the primary creates its slot,
+        the primary makes it synchronous. `hurry` wakes the loops continually; drills do not use it, because they
+        measure Patroni's own timing. `meanwhile` is called with each status that does not satisfy the wait.
 
         Raises:
-            HaopError: one of them has ended, or does not stream within `deadline` seconds.
+            HaopError: a node has exited, or does not stream within `deadline` seconds.
         """
 
         def streaming() -> ClusterStatus | None:
@@ -259,8 +256,8 @@ class PatroniNodes(Nodes):
                 if status.lacks_wal(name):
                     problem = f"the primary no longer has the WAL that {name} needs"
                     raise HaopError(problem, hint=f"clone it again: haop rebuild {name}")
-            well = all(status.streams(name) or status.replay_hold(name) for name in nodes)
-            if well and not self.lacks_candidate(status):
+            all_stream = all(status.streams(name) or status.replay_hold(name) for name in nodes)
+            if all_stream and not self.lacks_candidate(status):
                 return status
             if meanwhile:
                 meanwhile(status)

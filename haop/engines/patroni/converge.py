@@ -8,11 +8,10 @@ from contextlib import suppress
 from datetime import timedelta
 
 from haop import features
-from haop.engines import nodes as verifying
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.patroni import dynamic_configuration, etcd_members, etcd_quorum, restore, shutdown, survey
-from haop.engines.patroni import election as electing
+from haop.engines.nodes import verify_replay
+from haop.engines.patroni import dynamic_configuration, election, etcd_members, etcd_quorum, restore, shutdown, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
@@ -27,12 +26,12 @@ from haop.system.waiting import wait_until
 
 _REFUSED_SECONDS = 15.0
 _STALE_SECONDS = 5.0  # a standby that refuses haop for longer does not get the new passwords by replication
-# No stop of all nodes takes longer. A primary that runs after that serves: another operator may have started it.
+# Stopping all nodes never takes longer. A primary that still runs later is in service: an operator may have started it.
 _STOPPING = timedelta(minutes=15)
 
 
 class Converging:
-    """One `haop up`. Hosts that do not answer are left out; `haop status` reports them."""
+    """One `haop up`. Hosts that do not answer are skipped; `haop status` reports them."""
 
     def __init__(
         self, nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False
@@ -46,26 +45,28 @@ class Converging:
         self._restarted: set[str] = set()
 
     def run(self) -> str:
-        """Start what does not run, set up the primary, verify. Returns what was done."""
+        """Start the stopped services, set up the primary, verify. Returns what was done."""
         nodes = self._nodes
         nodes.hosts.machines.clear_faults()
         started = self.start_etcd()
         dynamic_configuration.require_unsealed(nodes)
         self._require_unpaused()
-        self._stop_strays()
+        self._stop_orphans()
         restore.complete(nodes)
         self._complete_down()
-        election = electing.Election(nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss)
-        election.run()
+        leader_election = election.Election(
+            nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss
+        )
+        leader_election.run()
         shutdown.allow_promotion(nodes)
         with self._progress.step("set up roles, settings and the database"):
             self.set_up()
-        started = (*started, *election.started, *self.start(Kind.NODE))
+        started = (*started, *leader_election.started, *self.start(Kind.NODE))
         self.verify()
         return f"started {', '.join(dict.fromkeys(started))}" if started else "everything was running"
 
     def start_etcd(self) -> tuple[str, ...]:
-        """Start etcd with the members of haop.toml, then what else runs beside the nodes. Returns what was started."""
+        """Start etcd with the members of haop.toml, then the sidecars. Returns the started services."""
         nodes = self._nodes
         started = etcd_quorum.start(nodes, self._services, self._progress)
         if nodes.lock:
@@ -77,34 +78,36 @@ class Converging:
                 hint="haop status, then haop logs",
             )
         started += etcd_members.converge(nodes, self._services, self._progress)
-        for stray in nodes.hosts.strays.find():
-            if not stray.has_data:
-                nodes.runtime.remove(nodes.hosts.name_of(stray))
+        for orphan in nodes.hosts.strays.find():
+            if not orphan.has_data:
+                nodes.runtime.remove(nodes.hosts.name_of(orphan))
         return (*started, *self.start(Kind.SIDECAR))
 
     def _require_unpaused(self) -> None:
-        """A paused Patroni starts no server and promotes nobody."""
+        """A paused Patroni neither starts nor promotes a server."""
         if dynamic_configuration.is_paused(self._nodes):
             observed = self._nodes.observe()
             if not observed.primary or any(_is_stopped(node.service.state) for node in observed.nodes):
                 raise Refused("Patroni is paused, so it starts no server", hint="haop guard resume, then haop up")
 
-    def _stop_strays(self) -> None:
+    def _stop_orphans(self) -> None:
         """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
         nodes = self._nodes
-        for stray in nodes.hosts.strays.find():
+        for orphan in nodes.hosts.strays.find():
             if (
-                stray.service in nodes.spec.sidecars or stray.service not in features.sidecar_names()
-            ) and stray.is_running:
-                name = nodes.hosts.name_of(stray)
+                orphan.service in nodes.spec.sidecars or orphan.service not in features.sidecar_names()
+            ) and orphan.is_running:
+                name = nodes.hosts.name_of(orphan)
                 with self._progress.step(f"stop {name}, which is not in haop.toml"):
                     nodes.runtime.stop(name)
-                    record(nodes.project, "stop removed node", f"on {stray.stack.host.address}", node=stray.service)
-                    if stray.service in survey.read(nodes).misplaced(nodes.spec):  # or it stays until its lease ends
-                        client.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{stray.service}"))
+                    record(nodes.project, "stop removed node", f"on {orphan.stack.host.address}", node=orphan.service)
+                    if orphan.service in survey.read(nodes).misplaced(
+                        nodes.spec
+                    ):  # else the key stays until its lease expires
+                        client.delete(nodes.voters(), nodes.project.tls, nodes.key(f"members/{orphan.service}"))
 
     def _complete_down(self) -> None:
-        """Stop a primary that a killed `haop down` may have told to stop just before."""
+        """Stop a primary whose shutdown an interrupted `haop down` may have just requested."""
         down = guard_hold.down_since(self._nodes.project)
         if down and SYSTEM_CLOCK.now() - down < _STOPPING:
             observed = self._nodes.observe()
@@ -112,7 +115,7 @@ class Converging:
                 self._nodes.runtime.stop(observed.primary.name)
 
     def start(self, kind: Kind) -> tuple[str, ...]:
-        """Start the services of that kind that do not run, at the same time; returns them. Not members of etcd."""
+        """Start the stopped services of that kind in parallel, except etcd members. Returns their names."""
         voters = self._nodes.spec.voters
         names = [name for name, service in self._services.items() if service.kind is kind and name not in voters]
         due = tuple(name for name in names if _is_stopped(self._nodes.runtime.state(name).state))
@@ -126,24 +129,24 @@ class Converging:
         self._nodes.runtime.start(self._services[name])
 
     def primary(self) -> str | None:
-        """The primary, once it has the leader's key: only then has Patroni finished a new cluster and its roles."""
+        """The primary, once it holds the leader key: only then has Patroni bootstrapped a new cluster and its roles."""
         nodes, observed = self._nodes, self._nodes.observe()
-        electing.require_no_failure(nodes, observed)
+        election.require_no_failure(nodes, observed)
         refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses]
         if not observed.primary and refusing and not primary_setup.restore_access(nodes):
             leader = survey.read(nodes).leader
             for node in (node for node in refusing if node.name == leader):
-                self._get_access(node)
+                self._regain_access(node)
         with suppress(ConnectionFailed):
             if observed.primary and nodes.ask(observed.primary.name, "/primary").accepted:
                 return observed.primary.name
         return None
 
-    def _get_access(self, leader: Unreachable) -> None:
-        """The leader refuses haop: it is being made, has a former pg_hba.conf, or was stopped before a new password.
+    def _regain_access(self, leader: Unreachable) -> None:
+        """Regain access to a leader that is bootstrapping, has an old pg_hba.conf, or missed a password change.
 
         Raises:
-            HaopError: it goes on refusing.
+            HaopError: the leader keeps refusing haop's connections.
         """
         name = leader.name
         if name not in self._reloaded and (password := primary_setup.previous(self._nodes, leader)):
@@ -158,20 +161,20 @@ class Converging:
         return time.monotonic() - self._refused_at.setdefault(name, time.monotonic())
 
     def _reload(self, name: str) -> None:
-        """Have a Patroni read its files, once; it may not answer yet."""
+        """Reload a node's Patroni unless it was already reloaded; it may not answer yet."""
         if name not in self._reloaded:
             with suppress(ConnectionFailed):
                 self._nodes.request(name, "/reload")
                 self._reloaded.add(name)
 
     def set_up(self) -> None:
-        """Roles and passwords; Patroni's dynamic configuration; then every Patroni reads its files again."""
+        """Set up roles, passwords and Patroni's dynamic configuration; then reload every Patroni."""
         nodes = self._nodes
         primary = primary_setup.primary_of(nodes)
-        with primary_setup.link_to(nodes, primary) as link:
-            link.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
-            primary_setup.make_roles(nodes, link)
-            primary_setup.set_passwords(nodes, link)
+        with primary_setup.link_to(nodes, primary) as connection:
+            connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
+            primary_setup.make_roles(nodes, connection)
+            primary_setup.set_passwords(nodes, connection)
         primary_setup.make_database(nodes)
         dynamic_configuration.converge(nodes, primary)
         primary_setup.remember(nodes.project, nodes.secrets)
@@ -180,24 +183,24 @@ class Converging:
         self._refused_at.clear()
         for node in nodes.observe().reachable:
             self._reload(node.name)
-            settings.reload_stale(node.endpoint, nodes.accounts.admin)  # Patroni does not look at postgresql.conf
+            settings.reload_stale(node.endpoint, nodes.accounts.admin)  # Patroni does not watch postgresql.conf
 
     def verify(self) -> None:
-        """Wait until every node that runs streams, and replays a token."""
+        """Wait until every running standby streams, and replays a token."""
         observed = self._nodes.observe()
         if not observed.primary:
             raise no_primary_error(observed, "there is no longer a primary", "haop up")
         running = {node.name for node in observed.nodes if node.service.state is State.RUNNING}
         standbys = frozenset(running - {observed.primary.name})
-        left = ", ".join(sorted({node.name for node in observed.nodes} - running))
-        with self._progress.step(f"wait for every standby to stream{f', except {left}' if left else ''}"):
+        skipped = ", ".join(sorted({node.name for node in observed.nodes} - running))
+        with self._progress.step(f"wait for every standby to stream{f', except {skipped}' if skipped else ''}"):
             streaming = self._nodes.await_streaming(standbys, REJOIN_SECONDS, hurry=True, meanwhile=self._refresh)
         with self._progress.step("verify: every standby replays a token written on the primary"):
-            verifying.verify_replay(self._nodes, streaming)
-        electing.take_back(self._nodes, running)
+            verify_replay(self._nodes, streaming)
+        election.take_back(self._nodes, running)
 
     def _refresh(self, status: ClusterStatus) -> None:
-        """A standby whose host was off while its files changed has started with the former ones."""
+        """Reload or restart standbys that started with outdated files because their hosts were down."""
         for node in status.nodes:
             if node.service.state is State.RUNNING:
                 self._reload(node.name)
@@ -213,7 +216,7 @@ def _is_stopped(state: State) -> bool:
 
 
 def _with_password(text: str, password: str) -> str:
-    """Patroni promotes only a server that it can log in to."""
+    """Set the superuser password in patroni.yml: Patroni promotes only a server that it can log in to."""
     document = json.loads(text)
     document["postgresql"]["authentication"]["superuser"]["password"] = password
     return json.dumps(document, indent=1)

@@ -1,4 +1,4 @@
-"""Patroni's dynamic configuration in etcd; also read and changed while no Patroni runs."""
+"""Patroni's dynamic configuration in etcd, which can also be read and changed while no Patroni runs."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -13,32 +13,32 @@ from haop.postgres import settings
 from haop.project.audit import record
 from haop.system.waiting import wait_until
 
-_LOOPS_SECONDS = 15.0  # two of Patroni's loops, and some
+_LOOPS_SECONDS = 15.0  # two HA loops, plus a margin
 
 
 def read(nodes: PatroniNodes) -> dict[str, Any] | None:
-    """All of it; None before the first start.
+    """The whole configuration; None before the first start.
 
     Raises:
-        ConnectionFailed: etcd has no majority.
+        ConnectionFailed: etcd has no quorum.
     """
     return client.read(nodes.voters(), nodes.project.tls, nodes.key("config"))
 
 
 def change(nodes: PatroniNodes, changes: Mapping[str, Any]) -> None:
-    """Replace some of its keys.
+    """Replace some top-level keys of the configuration.
 
     Raises:
-        ConnectionFailed: etcd has no majority.
+        ConnectionFailed: etcd has no quorum.
     """
     client.write(nodes.voters(), nodes.project.tls, nodes.key("config"), {**(read(nodes) or {}), **changes})
 
 
 def require_unsealed(nodes: PatroniNodes) -> None:
-    """Refuse to start a cluster that has moved, or a copy, as one of its own.
+    """Refuse to start a sealed cluster, or a standby cluster, as an independent cluster.
 
     Raises:
-        Refused: it follows another cluster.
+        Refused: the cluster follows another cluster.
     """
     if etcd_members.has_majority(nodes) and (read(nodes) or {}).get("standby_cluster"):
         hint = "work in the folder of that cluster: haop move completes or undoes it from there"
@@ -46,47 +46,47 @@ def require_unsealed(nodes: PatroniNodes) -> None:
 
 
 def is_paused(nodes: PatroniNodes) -> bool:
-    """Whether Patroni is paused; False if etcd has no majority."""
+    """Whether Patroni is paused; False if etcd has no quorum."""
     with suppress(ConnectionFailed):
         return bool((read(nodes) or {}).get("pause"))
     return False
 
 
 def converge(nodes: PatroniNodes, primary: str) -> None:
-    """Make it what haop.toml asks for, and wait until every Patroni that answers has told its server."""
+    """Apply haop.toml to the configuration, and wait until every reachable Patroni has written the settings."""
     wanted, current = dynamic(nodes.spec), nodes.ask(primary, "/config").body
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}
-        if "slots" in document:  # a change names what is to be removed
+        if "slots" in document:  # a PATCH removes only the keys that it sets to null
             document["slots"] = {**dict.fromkeys(current.get("slots") or ()), **wanted["slots"]}
         nodes.request(primary, "/config", document, method="PATCH")
         record(nodes.project, "change Patroni's configuration", ", ".join(changed))
     _apply_sync_strict(nodes, primary)
     if "postgresql" in changed:
-        asked = wanted["postgresql"]["parameters"]
+        parameters = wanted["postgresql"]["parameters"]
 
-        def told() -> bool:
+        def is_written() -> bool:
             return all(
-                settings.in_files(node.endpoint, nodes.accounts.admin, asked) for node in nodes.observe().reachable
+                settings.in_files(node.endpoint, nodes.accounts.admin, parameters) for node in nodes.observe().reachable
             )
 
-        with suppress(DeadlineExceeded):  # it may write a value in another way
-            wait_until(told, deadline=_LOOPS_SECONDS, pause=0.2, waiting_for="Patroni to write the settings")
+        with suppress(DeadlineExceeded):  # Patroni may format a value differently
+            wait_until(is_written, deadline=_LOOPS_SECONDS, pause=0.2, waiting_for="Patroni to write the settings")
 
 
 def _apply_sync_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Have the primary's commits wait, or go on, as Patroni's configuration already says.
+    """Make `synchronous_standby_names` on the primary agree with `synchronous_mode_strict`.
 
     Raises:
         DeadlineExceeded: Patroni does not change `synchronous_standby_names`.
     """
     if nodes.spec.sync_strict:
-        _tighten(nodes, primary)
+        _enable_strict(nodes, primary)
     elif nodes.sync and _waits_for_any(nodes):
-        _relax(nodes, primary)
+        _disable_strict(nodes, primary)
 
 
-def _tighten(nodes: PatroniNodes, primary: str) -> None:
+def _enable_strict(nodes: PatroniNodes, primary: str) -> None:
     """Patroni replaces an empty setting by "*" when it reloads, once its loop has read the configuration."""
 
     def waits() -> bool:
@@ -105,7 +105,7 @@ def _tighten(nodes: PatroniNodes, primary: str) -> None:
     )
 
 
-def _relax(nodes: PatroniNodes, primary: str) -> None:
+def _disable_strict(nodes: PatroniNodes, primary: str) -> None:
     """Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby."""
     nodes.request(primary, "/config", {"synchronous_mode": True}, method="PATCH")
     try:

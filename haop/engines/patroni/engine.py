@@ -1,10 +1,10 @@
-"""A cluster that Patroni runs: haop deploys it, asks for changes, and waits for what it observes itself."""
+"""`PatroniEngine`: haop deploys the cluster, requests changes from Patroni, and waits until it observes them."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
-from haop.engines import nodes as verifying
 from haop.engines.base import Note, ignored
+from haop.engines.nodes import await_replay
 from haop.engines.patroni import (
     converge,
     dynamic_configuration,
@@ -27,18 +27,17 @@ from haop.model.status import ClusterStatus
 from haop.project.audit import record
 from haop.system.progress import UNSEEN, Progress
 
-_WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that may start before etcd does, or end it
+_WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that may start before etcd does, or stop it
 
 
 class PatroniEngine(PatroniNodes):
-    """Promotes by itself, by a majority of etcd's members. See `Engine`."""
+    """An `Engine` that fails over by itself, with a quorum of etcd members."""
 
     def check(self, services: Mapping[str, Service]) -> None:
-        """A copy of another cluster has no primary of its own."""
+        """Refuse a standby cluster, which has no primary of its own."""
         dynamic_configuration.require_unsealed(self)
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
-        """Of etcd, and of Patroni."""
         return (*findings.findings(self, status), *findings.differences(self, status))
 
     @contextmanager
@@ -62,7 +61,7 @@ class PatroniEngine(PatroniNodes):
             self.lock.release()
 
     def pause(self, *, on: bool) -> None:
-        """Patroni's own pause: it lies in etcd, so every operator sees it."""
+        """Use Patroni's maintenance mode, which is stored in etcd and so applies to every operator."""
         try:
             self.request(self.any_member(), "/config", {"pause": on or None}, method="PATCH")
         except ConnectionFailed:
@@ -74,15 +73,13 @@ class PatroniEngine(PatroniNodes):
         return converge.Converging(self, services, progress, accept_loss=accept_loss).run()
 
     def rearrangement(self) -> host_changes.Rearrangement:
-        """See `Distributed`."""
         return host_changes.Rearrangement(self)
 
     def record_hosts(self, *, forget_silent: bool) -> None:
-        """See `Distributed`."""
         host_changes.record(self, forget_silent=forget_silent)
 
     def stop(self, node: str) -> None:
-        """Patroni ends its server cleanly. No other node is promoted until the next `haop up`."""
+        """Patroni shuts its server down cleanly. No other node is promoted until the next `haop up`."""
         shutdown.stop(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
@@ -98,64 +95,57 @@ class PatroniEngine(PatroniNodes):
         outdated: Collection[str] = (),
         note: Note = ignored,
     ) -> None:
-        """The standbys first; the primary in place, or as a standby after a switchover."""
+        """Restart the standbys first; then the primary, in place or as a standby after a switchover."""
         restart.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
 
     def switchover(self, to: str | None) -> roles.Switchover:
-        """To `to`, or to the standby that has replayed the most WAL."""
+        """Switch over to `to`, or to the standby that has replayed the most WAL."""
         return roles.Switchover(self, to)
 
     def failover(self, to: str | None, *, accept_loss: bool = False) -> roles.Failover:
-        """Only what Patroni does not do by itself: to a standby that may lack writes."""
+        """Only for the failover that Patroni does not do by itself: to a standby that may lack writes."""
         return roles.Failover(self, to, accept_loss=accept_loss)
 
     def rejoin(self, node: str) -> roles.Rejoin:
-        """Start it: Patroni rewinds it, if that is necessary."""
+        """Start the node; Patroni rewinds it if necessary."""
         return roles.Rejoin(self, node)
 
     def rebuild(self, node: str) -> roles.Rebuild:
-        """Patroni replaces its data by a clone."""
+        """Patroni reinitialises the node from the primary."""
         return roles.Rebuild(self, node)
 
     @property
     def keeper(self) -> None:
-        """None: no guard promotes beside Patroni."""
+        """None: the guard must not compete with Patroni's failover."""
         return None
 
     def begin_again(self, node: str, primary: str) -> tuple[str, str]:
-        """See `Restorable`. After the loss of everything, etcd starts first."""
+        """Starts etcd first: it may be down after a total loss."""
         converge.Converging(self, self.services(), UNSEEN).start_etcd()
         return restore.begin_again(self, node, primary)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
-        """Query each standby, or each whose replay is neither paused nor delayed."""
         status = self.observe()
-        verifying.await_replay(self, position, status.standbys if held else status.replaying)
+        await_replay(self, position, status.standbys if held else status.replaying)
 
     def save_discarded_wal(self) -> str:
-        """Nothing: Patroni keeps no WAL that a rewind has discarded."""
+        """Patroni keeps no WAL that a rewind has discarded."""
         return ""
 
     def follow(self, progress: Progress) -> None:
-        """See `Replaceable`."""
         move.follow(self, progress)
 
     def retire(self, progress: Progress) -> Lsn:
-        """See `Replaceable`."""
         return move.retire(self, progress)
 
     def seal(self) -> None:
-        """See `Replaceable`."""
         move.seal(self)
 
     def unsealable(self) -> str | None:
-        """See `Replaceable`."""
         return None if etcd_members.has_majority(self) else "etcd has no majority there"
 
     def await_last(self, last: Lsn) -> None:
-        """See `Replaceable`."""
         move.await_last(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
-        """See `Replaceable`."""
         move.take_over(self, last, progress)

@@ -1,4 +1,4 @@
-"""The members of etcd: lists them, and makes them those of `haop.toml`, one change at a time."""
+"""Membership of etcd: lists the members, and reconciles them with `haop.toml`, one change at a time."""
 
 import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -18,7 +18,7 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _CHANGE_SECONDS = 60.0
-PEER = "haop.peer"  # haop's certificate for the peers' port. It names no address: etcd would compare that with haop's
+PEER = "haop.peer"  # haop's certificate for the peer port. It names no address: etcd would compare that with haop's
 
 SETTINGS = PurePosixPath("etcd.yaml")
 _DATA = PurePosixPath("/data/etcd/member")
@@ -30,36 +30,36 @@ class Member(NamedTuple):
 
     id: str
     name: str  # empty until it has joined
-    url: str  # for its peers
-    votes: bool = True  # it is no learner
+    url: str  # the peer URL
+    votes: bool = True  # it is not a learner
     started: bool = True  # at least once
 
     @property
     def joined(self) -> bool:
-        """Whether it has been a full member."""
+        """Whether it has started and is a voting member."""
         return self.votes and self.started
 
     @property
     def endpoint(self) -> Endpoint:
-        """Where it answers clients."""
+        """The client address."""
         host, _, port = urlsplit(self.url).netloc.rpartition(":")
         return Endpoint(host, int(port) - 1)
 
 
 def listed(members: Sequence[Endpoint], tls: Path) -> list[Member]:
-    """All members, as the first of these that answers knows them.
+    """All members, according to the first of these endpoints that answers.
 
     Raises:
-        ConnectionFailed: none does.
+        ConnectionFailed: no member answers.
     """
     return _parsed(client.ask(members, tls, "cluster/member/list", {})["members"])
 
 
 def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
-    """The same from a member that has had no majority since it started: it answers only its peers.
+    """All members, read from the peer port: a member that has had no quorum since its start answers only there.
 
     Raises:
-        ConnectionFailed: it does not answer.
+        ConnectionFailed: the member does not answer.
     """
     answer = https.ask(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
     if not isinstance(answer.body, list):
@@ -68,45 +68,45 @@ def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
 
 
 def add_learner(members: Sequence[Endpoint], tls: Path, url: str) -> list[Member]:
-    """Expect a new member. It has no vote yet, so the majority does not depend on it. Returns all members."""
+    """Add a member as a learner, which does not count for the quorum. Returns all members."""
     return _parsed(_change(members, tls, "add", {"peerURLs": [url], "isLearner": True})["members"])
 
 
 def promote(members: Sequence[Endpoint], tls: Path, learner: Member) -> None:
-    """Give a learner its vote, as soon as it has caught up."""
+    """Promote a learner to a voting member, as soon as it has caught up."""
     _change(members, tls, "promote", {"ID": learner.id})
 
 
 def remove(members: Sequence[Endpoint], tls: Path, member: Member) -> None:
-    """Expel a member. It cannot return with its data."""
+    """Remove a member. It cannot rejoin with its data."""
     _change(members, tls, "remove", {"ID": member.id}, done="member not found")
 
 
 def move(members: Sequence[Endpoint], tls: Path, member: Member, url: str) -> None:
-    """Change the address at which its peers reach a member."""
+    """Change the peer URL of a member."""
     _change(members, tls, "update", {"ID": member.id, "peerURLs": [url]})
 
 
 def _change(
-    members: Sequence[Endpoint], tls: Path, what: str, document: Mapping[str, Any], done: str | None = None
+    members: Sequence[Endpoint], tls: Path, subject: str, document: Mapping[str, Any], done: str | None = None
 ) -> Mapping[str, Any]:
-    """Ask until etcd accepts it: it refuses for some seconds after each change, and while it elects a leader.
+    """Retry a membership change: etcd refuses for some seconds after each change, and while it elects a leader.
 
     Raises:
-        DeadlineExceeded: it keeps refusing; with its reason.
+        DeadlineExceeded: etcd keeps refusing; the message has its reason.
     """
     reason = ""
 
     def accepted() -> Mapping[str, Any] | None:
         nonlocal reason
         try:
-            return client.ask(members, tls, f"cluster/member/{what}", document)
+            return client.ask(members, tls, f"cluster/member/{subject}", document)
         except ConnectionFailed as error:
             reason = error.message
             return {"done": True} if done and done in reason else None
 
     try:
-        return wait_until(accepted, deadline=_CHANGE_SECONDS, pause=0.25, waiting_for=f"etcd to {what} a member")
+        return wait_until(accepted, deadline=_CHANGE_SECONDS, pause=0.25, waiting_for=f"etcd to {subject} a member")
     except DeadlineExceeded as error:
         hint = (
             "both ports of etcd must be open between all hosts, and each host must send from its address in haop.toml "
@@ -136,24 +136,24 @@ def changes(
     silent: Collection[str],
     alive: Collection[Member],
 ) -> list[Member | str]:
-    """The members to expel and the services to join, in order. A new member joins before a working one leaves.
+    """The members to remove and the services to add, in order. A new member joins before a healthy one leaves.
 
     Args:
-        members: those that etcd has.
+        members: the current members of etcd.
         wanted: the URL of each service of haop.toml.
-        blank: services without data. They have forgotten their votes, so etcd refuses them under their old identity.
+        blank: services without data. They have lost their Raft state, so etcd refuses them under their old identity.
         silent: services whose hosts do not answer; they stay as they are.
         alive: the members that answer.
 
     Raises:
-        Refused: a working member would leave the others without a majority.
+        Refused: removing a healthy member would leave the others without quorum.
     """
     names = {url: name for name, url in wanted.items()}
 
     def stays(member: Member) -> bool:
         name = names.get(member.url)
-        is_whole = member.joined and name == f"{VOTER}{member.name}" and name not in blank
-        return is_whole or (name in silent and member.votes)
+        is_intact = member.joined and name == f"{VOTER}{member.name}" and name not in blank
+        return is_intact or (name in silent and member.votes)
 
     staying = {names[member.url] for member in members if stays(member)}
     leaving = [member for member in members if not stays(member)]
@@ -186,7 +186,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
     silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
     blank = [name for name in wanted if name not in silent and not has_data(nodes, name)]
     steps = changes(members, wanted, blank=blank, silent=silent, alive=())
-    if steps:  # liveness changes only the order, and asking a dead member takes seconds
+    if steps:  # liveness changes only the order, and probing a dead member takes seconds
         alive = [member for member in members if client.votes(member.endpoint, tls)]
         steps = changes(members, wanted, blank=blank, silent=silent, alive=alive)
     for step in steps:
@@ -195,9 +195,12 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
                 outcome.detail = step
                 _join(nodes, services[step], progress)
         else:
-            what = f"{step.name or 'a learner'} at {step.endpoint.host}"
-            with progress.step(f"remove {what} from etcd"), audited(nodes.project, "remove member of etcd") as outcome:
-                outcome.detail = what
+            subject = f"{step.name or 'a learner'} at {step.endpoint.host}"
+            with (
+                progress.step(f"remove {subject} from etcd"),
+                audited(nodes.project, "remove member of etcd") as outcome,
+            ):
+                outcome.detail = subject
                 remove(nodes.voters(), tls, step)
                 await_majority(nodes)  # it may have been etcd's leader
     return tuple(step for step in steps if isinstance(step, str))
@@ -207,7 +210,7 @@ def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
     name, tls = service.name, nodes.project.tls
     url = urls(nodes)[name]
     others = [member.endpoint for member in listed(nodes.voters(), tls) if member.joined]
-    nodes.runtime.remove(name)  # what it has is of a former membership
+    nodes.runtime.remove(name)  # its data belong to a former membership
     nodes.runtime.create({name: service}, progress.step)
     members = add_learner(others, tls, url)
     learner = next(member for member in members if member.url == url)
@@ -218,19 +221,19 @@ def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
 
 
 def endpoints(nodes: PatroniNodes) -> Mapping[str, Endpoint]:
-    """Where each member of haop.toml answers clients, by the name of its service."""
-    return {f"{VOTER}{host}": place for host, place in zip(nodes.spec.hosts.voters, nodes.voters(), strict=True)}
+    """The client address of each member of haop.toml, by the name of its service."""
+    return {f"{VOTER}{host}": address for host, address in zip(nodes.spec.hosts.voters, nodes.voters(), strict=True)}
 
 
 def urls(nodes: PatroniNodes) -> Mapping[str, str]:
-    """Where each answers its peers."""
-    return {name: f"https://{place.host}:{place.port + 1}" for name, place in endpoints(nodes).items()}
+    """The peer URL of each member of haop.toml, by the name of its service."""
+    return {name: f"https://{address.host}:{address.port + 1}" for name, address in endpoints(nodes).items()}
 
 
 def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
-    """Whether etcd accepts writes, as one of its members says, or that one: it says so only if it has a leader."""
-    asked = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
-    return any(client.votes(place, nodes.project.tls) for place in asked)
+    """Whether etcd has a leader and accepts writes, according to any member, or to the member `of`."""
+    addresses = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
+    return any(client.votes(address, nodes.project.tls) for address in addresses)
 
 
 def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
@@ -245,14 +248,14 @@ def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
 
 
 def has_data(nodes: PatroniNodes, name: str) -> bool:
-    """Whether a member has something in its volume. Its host answers."""
+    """Whether the volume of a member has etcd data. The member's host must be reachable."""
     containers = nodes.hosts.containers(name)
     return containers.inspect(name) is not None and containers.files.size(name, _DATA) is not None
 
 
 @contextmanager
 def started_with(nodes: PatroniNodes, service: Service, changes: Mapping[str, Any]) -> Iterator[None]:
-    """Start a member with other settings. Afterwards it has its usual file, which its next start reads."""
+    """Start a member with temporary settings. On exit its usual configuration file is restored for the next start."""
     settings = json.dumps({**json.loads(service.secrets[SETTINGS]), **changes}, indent=1)
     nodes.runtime.stop(service.name)
     nodes.hosts.write_files(replace(service, secrets={**service.secrets, SETTINGS: settings}))

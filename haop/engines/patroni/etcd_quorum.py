@@ -1,4 +1,8 @@
-"""Restores the quorum of etcd: with the members that have data, with the survivors alone, or from nothing."""
+"""Restores the quorum of etcd: with the members that have data, with the survivors alone, or from scratch.
+
+If most hosts are permanently lost, the surviving members can form a new cluster (`force_new_cluster`). Only an operator
+may request that: if the lost hosts are running, or return with their data, they have the quorum.
+"""
 
 import secrets
 from collections.abc import Collection, Mapping, Sequence
@@ -16,11 +20,11 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LIST_SECONDS = 10.0
-_GIVE_UP = "start them; if they are lost for good: haop failover --accept-loss"
+_LOST_HOSTS_HINT = "start them; if they are lost for good: haop failover --accept-loss"
 
 
 def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
-    """Start the members that have data, until there is a majority. Returns those that were started.
+    """Start the members that have data, and wait for quorum. Returns the started members.
 
     Raises:
         Refused: most members are on hosts that do not answer, and may have a majority of their own.
@@ -29,24 +33,26 @@ def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progre
     answering = [name for name, state in states.items() if state is not State.UNKNOWN]
     with_data = [name for name in answering if etcd_members.has_data(nodes, name)]
     if not with_data:
-        return _begin(nodes, services, answering, progress)
+        return _bootstrap(nodes, services, answering, progress)
     if due := tuple(name for name in with_data if states[name] is not State.RUNNING):
         with progress.step(f"start {', '.join(due)}"):
             for name in due:
                 nodes.runtime.resume(name)
                 nodes.runtime.start(services[name])
     with progress.step("wait for etcd"):
-        lists = {} if not due and etcd_members.has_majority(nodes) else _lists(nodes, with_data)
-        if lists and not _can_agree(nodes, lists, with_data):
+        lists = {} if not due and etcd_members.has_majority(nodes) else _member_lists(nodes, with_data)
+        if lists and not _can_form_quorum(nodes, lists, with_data):
             silent = [name for name in states if name not in answering]  # their etcd may answer although ssh does not
-            if not _can_agree(nodes, lists, [*with_data, *(name for name in silent if _list(nodes, name))]):
+            if not _can_form_quorum(
+                nodes, lists, [*with_data, *(name for name in silent if _member_list(nodes, name))]
+            ):
                 _recover(nodes, services, lists, answering, progress)
         etcd_members.await_majority(nodes)
     return due
 
 
-def _can_agree(nodes: PatroniNodes, lists: Mapping[str, Sequence[Member]], names: Collection[str]) -> bool:
-    """Whether these members, at their addresses of haop.toml, are a majority of what one of them knows."""
+def _can_form_quorum(nodes: PatroniNodes, lists: Mapping[str, Sequence[Member]], names: Collection[str]) -> bool:
+    """Whether these members, at their addresses in haop.toml, are a majority of any of the member lists."""
     urls = etcd_members.urls(nodes)
     return any(_is_majority({urls[name] for name in names}, members) for members in lists.values())
 
@@ -57,8 +63,8 @@ def _is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
     return 2 * sum(member.url in urls for member in voters) > len(voters)
 
 
-def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence[Member]]:
-    """The members that each of these knows. One that was expelled does not answer."""
+def _member_lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence[Member]]:
+    """The member list according to each of these members. A removed member does not answer."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     certificates.issue_nameless(nodes.project.tls, etcd_members.PEER)
@@ -66,7 +72,7 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
 
     def all_answered() -> bool:
         for name in set(names) - lists.keys():
-            if members := _list(nodes, name):
+            if members := _member_list(nodes, name):
                 lists[name] = members
         return len(lists) == len(names) or any(etcd_members.has_majority(nodes, name) for name in lists)
 
@@ -75,7 +81,7 @@ def _lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence
     return lists
 
 
-def _list(nodes: PatroniNodes, name: str) -> Sequence[Member]:
+def _member_list(nodes: PatroniNodes, name: str) -> Sequence[Member]:
     with suppress(ConnectionFailed):
         return etcd_members.listed_for_peers(etcd_members.endpoints(nodes)[name], nodes.project.tls)
     return ()
@@ -88,17 +94,19 @@ def _recover(
     answering: Collection[str],
     progress: Progress,
 ) -> None:
-    """Most members have lost their data or their addresses: one goes on alone, and the others join it later."""
+    """Recover after most members lost their data or addresses: one forms a new cluster, and the others join later."""
     first, urls = next(iter(lists)), etcd_members.urls(nodes)
-    strays = [stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data]
-    # Where haop can stop a member, or sees that it has no data, it cannot be part of another majority.
-    reached = {*lists, *(stray.service for stray in strays)}
+    orphans = [
+        orphan for orphan in nodes.hosts.strays.find() if orphan.service.startswith(VOTER) and not orphan.has_data
+    ]
+    # A member that haop can stop, or that has no data, cannot be part of another majority.
+    reached = {*lists, *(orphan.service for orphan in orphans)}
     addresses = {urls[name] for name in answering}
     lost = [each for each in lists[first] if f"{VOTER}{each.name}" not in reached and each.url not in addresses]
     if _is_majority({each.url for each in lost}, lists[first]):
-        raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_GIVE_UP)
-    for stray in strays:
-        nodes.runtime.stop(nodes.hosts.name_of(stray))
+        raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_LOST_HOSTS_HINT)
+    for orphan in orphans:
+        nodes.runtime.stop(nodes.hosts.name_of(orphan))
     go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
     # This member may have missed the last promotion: without these keys the next primary is chosen by the data alone.
     for key in ("status", election.GIVEN_UP):
@@ -107,35 +115,35 @@ def _recover(
 
 
 def go_on_alone(nodes: PatroniNodes, service: Service, others: Collection[str], progress: Progress) -> None:
-    """Make a member the only one of a new cluster of etcd, with its data, and delete the others.
+    """Make a member the only one of a new etcd cluster, with its data, and delete the other members.
 
     See etcd's documentation, "Disaster recovery": `--force-new-cluster`.
     """
     name, tls = service.name, nodes.project.tls
-    place, url = [etcd_members.endpoints(nodes)[name]], etcd_members.urls(nodes)[name]
+    address, url = [etcd_members.endpoints(nodes)[name]], etcd_members.urls(nodes)[name]
     with progress.step(f"{name} goes on without the others"):
         for other in others:
             nodes.runtime.stop(other)
         with etcd_members.started_with(nodes, service, {"force-new-cluster": True}):
             etcd_members.await_majority(nodes, name)
-        (alone,) = etcd_members.listed(place, tls)
+        (alone,) = etcd_members.listed(address, tls)
         if alone.url != url:
-            etcd_members.move(place, tls, alone, url)
+            etcd_members.move(address, tls, alone, url)
         for other in others:
             nodes.runtime.remove(other)
 
 
-def _begin(
+def _bootstrap(
     nodes: PatroniNodes, services: Mapping[str, Service], answering: Sequence[str], progress: Progress
 ) -> tuple[str, ...]:
-    """Begin a new etcd. Its own token keeps out a member of the former one, whose host may be off."""
+    """Bootstrap a new etcd cluster. A new token keeps out members of the old cluster, whose hosts may be down."""
     if 2 * len(answering) <= len(nodes.spec.voters):
         silent = " and ".join(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in answering)
         raise Refused(f"{silent} do not answer: without them etcd has no majority", hint="start them; then: haop up")
     new = {"initial-cluster-state": "new", "initial-cluster-token": f"{nodes.spec.name}-{secrets.token_hex(4)}"}
     observed = nodes.observe()
     primaries = {node.name for node in (*observed.primaries, observed.refusing_primary) if node}
-    for node in observed.nodes:  # they would find no leader in it, and race with the primary
+    for node in observed.nodes:  # standbys would find no leader key in the new etcd, and race with the primary
         if node.service.state is State.RUNNING and node.name not in primaries:
             nodes.runtime.stop(node.name)
     with ExitStack() as started:
@@ -148,44 +156,39 @@ def _begin(
     return tuple(answering)
 
 
-# Most hosts are gone for good, and with them etcd's majority: the members that are left go on alone.
-#
-# Only an operator can ask for that: if those hosts run, or come back with their data, they have the majority.
-
-
 def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
     """The hosts that do not answer, or have no data, if the others are no majority."""
     if etcd_members.has_majority(nodes):
         return ()
-    left = _left(nodes)
-    lost = tuple(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in left)
-    return lost if left and 2 * len(lost) > len(nodes.spec.voters) else ()
+    survivors = _survivors(nodes)
+    lost = tuple(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in survivors)
+    return lost if survivors and 2 * len(lost) > len(nodes.spec.voters) else ()
 
 
-def _left(nodes: PatroniNodes) -> list[str]:
-    """The members whose hosts answer and have their data."""
+def _survivors(nodes: PatroniNodes) -> list[str]:
+    """The members whose hosts answer and that still have their data."""
     answering = [name for name in nodes.spec.voters if nodes.runtime.state(name).state is not State.UNKNOWN]
     return [name for name in answering if etcd_members.has_data(nodes, name)]
 
 
 def force_new_cluster(nodes: PatroniNodes, progress: Progress) -> None:
-    """Make the member that knows most the only one; `up` adds others to it.
+    """Make the member with the highest Raft index the only one; `up` adds the others.
 
     Raises:
-        DeadlineExceeded: it does not start.
+        DeadlineExceeded: that member does not start.
     """
-    left, places = _left(nodes), etcd_members.endpoints(nodes)
-    first = max(left, key=lambda name: client.position(places[name], nodes.project.tls))
-    go_on_alone(nodes, nodes.services()[first], [name for name in left if name != first], progress)
+    survivors, addresses = _survivors(nodes), etcd_members.endpoints(nodes)
+    first = max(survivors, key=lambda name: client.position(addresses[name], nodes.project.tls))
+    go_on_alone(nodes, nodes.services()[first], [name for name in survivors if name != first], progress)
 
 
 def await_end_of_lease(nodes: PatroniNodes) -> None:
-    """Wait until the lost primary is not the leader any more."""
+    """Wait until the leader key of the lost primary has expired."""
     pace = PACES[nodes.spec.hosts.pace]
 
-    def ended() -> bool:
-        with suppress(ConnectionFailed):  # Patroni answers again once it has found etcd
+    def has_expired() -> bool:
+        with suppress(ConnectionFailed):  # Patroni answers again once it has reconnected to etcd
             return bool(nodes.observe().primary) or "leader" not in nodes.members(nodes.any_member()).values()
         return False
 
-    wait_until(ended, deadline=3 * pace.ttl, pause=0.2, waiting_for="the lease of the lost primary to end")
+    wait_until(has_expired, deadline=3 * pace.ttl, pause=0.2, waiting_for="the lease of the lost primary to end")

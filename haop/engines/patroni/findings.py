@@ -26,24 +26,24 @@ _FULL = Finding(
     hint="haop doctor --fix",
 )
 
-_SECONDS = 1.0
+_HEALTH_SECONDS = 1.0
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
-    """Members of etcd that do not answer; its alarm; a pause; a leader that is not the primary."""
-    places, tls = nodes.spec.hosts, nodes.project.tls
+    """Findings about unreachable etcd members, the NOSPACE alarm, a pause, and a leader that is not the primary."""
+    hosts, tls = nodes.spec.hosts, nodes.project.tls
     if not (tls / "haop.key").exists():  # nothing was started yet
         return
 
-    # A host that is known to be silent has cost its deadline already.
+    # A host that is known to be unreachable has already cost one timeout.
     gone = {nodes.spec.host_of(node.name) for node in status.nodes if node.service.state is State.UNKNOWN}
-    patience = [_SILENT_SECONDS if voter in gone else SECONDS for voter in places.voters]
-    found = client.conditions(nodes.voters(), tls, patience)
+    timeouts = [_SILENT_SECONDS if voter in gone else SECONDS for voter in hosts.voters]
+    found = client.conditions(nodes.voters(), tls, timeouts)
     if Condition.FULL in found.values():
         yield _FULL
-    if silent := [name for name, each in zip(places.voters, found.values(), strict=True) if each is Condition.SILENT]:
-        yield _etcd(silent, len(places.voters))
-        if len(silent) > len(places.voters) // 2:
+    if silent := [name for name, each in zip(hosts.voters, found.values(), strict=True) if each is Condition.SILENT]:
+        yield _unreachable_members(silent, len(hosts.voters))
+        if len(silent) > len(hosts.voters) // 2:
             return  # Patroni itself waits for etcd, and does not answer
     yield from _pause(nodes, [member for member, each in found.items() if each is not Condition.SILENT])
     if status.primary:
@@ -51,17 +51,17 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def require_room(nodes: PatroniNodes) -> None:
-    """Refuse a command that needs to write to etcd, if etcd's alarm forbids that.
+    """Refuse a command that needs to write to etcd while the NOSPACE alarm is raised.
 
     Raises:
-        Refused: it does.
+        Refused: the alarm is raised.
     """
     if Condition.FULL in client.conditions(nodes.voters(), nodes.project.tls).values():
         raise Refused(_FULL.message, hint=_FULL.hint)
 
 
 def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding]:
-    """Read from etcd: a pause matters most while there is no primary, and then no Patroni may be running."""
+    """Read the pause from etcd: it matters most while there is no primary, and then no Patroni may be running."""
     with suppress(ConnectionFailed):  # they answered a moment ago: the next observation reports it
         if (client.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
             yield Finding(
@@ -72,7 +72,7 @@ def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding
             )
 
 
-def _etcd(silent: list[str], count: int) -> Finding:
+def _unreachable_members(silent: list[str], count: int) -> Finding:
     left = count - len(silent)
     has_majority = left > count // 2
     effect = (
@@ -89,7 +89,7 @@ def _etcd(silent: list[str], count: int) -> Finding:
 
 
 def _cluster(nodes: PatroniNodes, name: str) -> Any:
-    """Ask twice: Patroni closes its port for a moment when `haop up` has given it another certificate."""
+    """Get `/cluster`, with one retry: Patroni closes its port for a moment when it reloads a new certificate."""
     try:
         return nodes.ask(name, "/cluster").body
     except ConnectionFailed as error:
@@ -140,7 +140,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
 
 
 def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
-    """Read from etcd, so they need no primary."""
+    """Findings about secrets and members that differ from the project's. They need no primary."""
     if any(isinstance(node, Unreachable) and node.refuses for node in status.nodes):
         with suppress(HostSilent):
             if nodes.hosts.has_newer_secrets():
@@ -150,16 +150,18 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
                     message=shared_files.BEHIND,
                     hint=shared_files.TAKE_OVER,
                 )
-    # A host that is known to be silent has cost its deadline already.
+    # A host that is known to be unreachable has already cost one timeout.
     gone = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
-    places = (place for place in nodes.voters() if place.host not in gone)
-    if not (place := next((each for each in places if client.votes(each, nodes.project.tls, _SECONDS)), None)):
+    addresses = (address for address in nodes.voters() if address.host not in gone)
+    if not (
+        endpoint := next((each for each in addresses if client.votes(each, nodes.project.tls, _HEALTH_SECONDS)), None)
+    ):
         return
     with suppress(ConnectionFailed):
-        keys = survey.Stored(client.below([place], nodes.project.tls, nodes.key()))
+        keys = survey.Stored(client.below([endpoint], nodes.project.tls, nodes.key()))
         for name, address in keys.misplaced(nodes.spec).items():
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
-        found = {member.url: member for member in etcd_members.listed([place], nodes.project.tls)}
+        found = {member.url: member for member in etcd_members.listed([endpoint], nodes.project.tls)}
         wanted = etcd_members.urls(nodes)
         more = [
             f"has {each.name or 'a learner'} at {each.endpoint.host}"
@@ -177,8 +179,8 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
 
 
 def _misplaced(spec: ClusterSpec, name: str, address: str, *, is_leader: bool) -> Finding:
-    places = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
-    differs = f"haop.toml has it at {places[name]}" if name in places else "haop.toml does not have it"
+    addresses = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
+    differs = f"haop.toml has it at {addresses[name]}" if name in addresses else "haop.toml does not have it"
     hint = "if haop.toml is right: haop up; else correct it"
     if is_leader:
         message = f"the primary is {name} at {address}, but {differs}"

@@ -1,6 +1,6 @@
-"""Hosts and nodes that have left haop.toml, or have another address in it: what `haop up` does before it writes files.
+"""Prepares `haop up` for hosts and nodes that were removed from haop.toml, or have a new address in it.
 
-Until then the files on each host still say where its services listen.
+This runs before `haop up` writes files, while the files on each host still have the old addresses of its services.
 """
 
 import json
@@ -27,23 +27,23 @@ from haop.system.progress import Progress
 
 _HOSTS = "hosts"  # the key of the deployment in etcd, for other operators
 _CONNECT_SECONDS = 5.0
-_FEWER = "change one host at a time; or first stop the cluster with its former haop.toml: haop down"
+_ONE_AT_A_TIME = "change one host at a time; or first stop the cluster with its former haop.toml: haop down"
 
 
 class Rearrangement:
-    """Moves the primary off a node that leaves, and stops the nodes that listen at a former address."""
+    """Moves the primary role off a node that leaves, and stops the nodes that listen at an old address."""
 
     def __init__(self, nodes: PatroniNodes) -> None:
         self._nodes = nodes
 
     @cached_property
     def plan(self) -> Sequence[str]:
-        """What interrupts clients, a line for each.
+        """One line for each step that interrupts clients.
 
         Raises:
             Refused: a new host does not answer, or the majority or the primary would be at risk.
         """
-        self._learn()
+        self._merge_deployment()
         self._require_new_hosts()
         lines = [f"remove {name} from etcd: haop.toml no longer has it at that address" for name in self._leaving()]
         if lines and len(self._nodes.spec.voters) == 1:
@@ -54,19 +54,22 @@ class Rearrangement:
             raise Refused("Patroni is paused, so it cannot move a node", hint="haop guard resume, then haop up")
         return lines
 
-    def _learn(self) -> None:
-        """Add what other operators know of the deployment."""
-        if text := self._stored.keys.get(_HOSTS):
+    def _merge_deployment(self) -> None:
+        """Merge the deployment that other operators recorded in etcd into the local record."""
+        if text := self._keys.keys.get(_HOSTS):
             own = deployment.read(self._nodes.project)
             deployment.write(self._nodes.project, deployment.parse(text).with_hosts(own.hosts))
 
     def run(self, progress: Progress, note: Note) -> None:
-        """Switch over, if necessary, and stop those nodes; `haop up` starts them at their new addresses."""
+        """Switch over if necessary, and stop the moved nodes; `haop up` starts them at their new addresses."""
         nodes = self._nodes
         nodes.hosts.strays.record_hosts()
         if switch := self._switch:
-            with progress.step(f"switch over {switch}"), audited(nodes.project, "switchover", node=switch.new) as told:
-                told.detail = str(switch)
+            with (
+                progress.step(f"switch over {switch}"),
+                audited(nodes.project, "switchover", node=switch.new) as outcome,
+            ):
+                outcome.detail = str(switch)
                 nodes.request(switch.new, "/switchover", {"leader": switch.old, "candidate": switch.new})
                 await_primary(nodes, switch.new)
         for name in self._moved_nodes:
@@ -74,44 +77,45 @@ class Rearrangement:
                 shutdown.stop_node(nodes, name)
 
     @cached_property
-    def _stored(self) -> Stored:
+    def _keys(self) -> Stored:
         with suppress(ConnectionFailed):
             return survey.read(self._nodes)
         return Stored({})
 
     @cached_property
     def _moved_nodes(self) -> Sequence[str]:
-        """Those that are running with another address or port than haop.toml has."""
-        places = self._nodes.places()
+        """The nodes that are running with another address or port than haop.toml has."""
+        addresses = self._nodes.places()
         running = {
             node.name: self._settings(node.name, PurePosixPath("patroni.yml")) for node in self._nodes.spec.nodes
         }
         return [
             name
             for name, settings in running.items()
-            if settings and settings["postgresql"]["connect_address"] != f"{places[name].host}:{places[name].port}"
+            if settings
+            and settings["postgresql"]["connect_address"] != f"{addresses[name].host}:{addresses[name].port}"
         ]
 
     @cached_property
     def _switch(self) -> Switch | None:
-        """To the most advanced standby that stays where it is; None if the primary stays."""
-        leader, misplaced = self._stored.leader, self._stored.misplaced(self._nodes.spec)
+        """The switchover to the most advanced standby that keeps its address; None if the primary keeps its own."""
+        leader, misplaced = self._keys.leader, self._keys.misplaced(self._nodes.spec)
         if not leader or leader not in misplaced:
             return None
-        memory = self._stored.memory
-        able = {
+        last_leader = self._keys.memory
+        eligible = {
             name: member.get("xlog_location", 0)
-            for name, member in self._stored.members.items()
+            for name, member in self._keys.members.items()
             if name not in misplaced and member.get("replication_state") == "streaming"
-            if not (memory and memory.synchronous) or name in memory.synchronous
+            if not (last_leader and last_leader.synchronous) or name in last_leader.synchronous
         }
-        if not able:
+        if not eligible:
             problem = f"haop.toml removes or moves the primary {leader}, and no node that stays is ready to replace it"
-            raise Refused(problem, hint=f"if {leader} has just failed, repeat this in 30 s; otherwise {_FEWER}")
-        return Switch(leader, max(able, key=lambda name: able[name]))
+            raise Refused(problem, hint=f"if {leader} has just failed, repeat this in 30 s; otherwise {_ONE_AT_A_TIME}")
+        return Switch(leader, max(eligible, key=lambda name: eligible[name]))
 
     def _require_new_hosts(self) -> None:
-        """A mistyped host must not cost the cluster the one that it replaces."""
+        """Refuse unreachable new hosts: a mistyped host must not cost the cluster the host that it replaces."""
         nodes, known = self._nodes, deployment.read(self._nodes.project).hosts
         for host in (host for host in nodes.spec.hosts.machines if known and host not in known):
             hint = f"correct {host.name} in haop.toml, or start that machine"
@@ -122,7 +126,7 @@ class Rearrangement:
             try:
                 socket.create_connection((host.address, nodes.spec.hosts.etcd_port), _CONNECT_SECONDS).close()
             except ConnectionRefusedError:
-                continue  # a machine is there
+                continue  # the host is reachable
             except OSError as error:
                 problem = (
                     f"port {nodes.spec.hosts.etcd_port} of {host.address} cannot be reached: {error.strerror or error}"
@@ -134,10 +138,10 @@ class Rearrangement:
         nodes, urls = self._nodes, etcd_members.urls(self._nodes)
         running = {name: settings for name in urls if (settings := self._settings(name, etcd_members.SETTINGS))}
         staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
-        strays = (
-            stray for stray in nodes.hosts.strays.find() if stray.service.startswith(VOTER) and not stray.has_data
+        orphans = (
+            orphan for orphan in nodes.hosts.strays.find() if orphan.service.startswith(VOTER) and not orphan.has_data
         )
-        leaving = sorted({*running.keys() - staying, *(stray.service for stray in strays if stray.is_running)})
+        leaving = sorted({*running.keys() - staying, *(orphan.service for orphan in orphans if orphan.is_running)})
         if not leaving:
             return ()
         names = " and ".join(leaving)
@@ -149,7 +153,7 @@ class Rearrangement:
             )
         # A member that keeps its name must leave before it joins again.
         if not staying or len(staying) <= len(urls.keys() & leaving):
-            raise Refused(f"{names} cannot leave or move at once: etcd would have no majority", hint=_FEWER)
+            raise Refused(f"{names} cannot leave or move at once: etcd would have no majority", hint=_ONE_AT_A_TIME)
         return leaving
 
     def _settings(self, service: str, file: PurePosixPath) -> Mapping[str, Any] | None:
@@ -163,7 +167,7 @@ class Rearrangement:
 
 
 def record(nodes: PatroniNodes, *, forget_silent: bool) -> None:
-    """Note that the cluster has a database, and on which hosts it has anything; also for other operators."""
+    """Record, locally and in etcd for other operators, that the cluster has a database and which hosts it uses."""
     nodes.hosts.strays.record_hosts()
     if forget_silent:
         nodes.hosts.strays.forget_silent_hosts()

@@ -1,6 +1,6 @@
-"""A Patroni cluster that takes the place of another cluster, or gives its place back.
+"""`haop move` on a Patroni cluster: take over from another cluster, or retire so that it can take over again.
 
-Until then it is what Patroni calls a standby cluster: its leader replicates from the other cluster's primary.
+Until the takeover it is a Patroni standby cluster: its leader replicates from the other cluster's primary.
 """
 
 from pathlib import PurePosixPath
@@ -24,14 +24,14 @@ from haop.system.waiting import wait_until
 
 _CLONE_SECONDS = 24 * 3600.0
 _LAST_BYTES_SECONDS, _TAKE_OVER_SECONDS, _STALLED_SECONDS = 60.0, 60.0, 60.0
-_NOBODY = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 2606)
+_NO_SOURCE = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 2606)
 
 
 def follow(nodes: PatroniNodes, progress: Progress) -> None:
-    """Start as a copy of the cluster that `moved.source` names, and wait until every node replicates.
+    """Start as a standby cluster of the cluster that `moved.source` names, and wait until every node replicates.
 
     Raises:
-        Refused: it has the data of an earlier time in that place.
+        Refused: the cluster still has the data of an earlier move.
         HaopError: a step took too long; the same call continues from there.
     """
     root = nodes.project.root
@@ -64,7 +64,7 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
 
 
 def _start(nodes: PatroniNodes, progress: Progress) -> None:
-    """Etcd, then the nodes; Patroni learns before where the other primary is now."""
+    """Start etcd, write the current address of the other primary into Patroni's configuration, and start the nodes."""
     services = nodes.services()
     nodes.hosts.strays.record_hosts()
     nodes.runtime.create(services, progress.step)
@@ -76,16 +76,16 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
 
 
 def _without_old_settings(nodes: PatroniNodes) -> ClusterStatus:
-    """Remove the settings that the old cluster's engine had made there: they came with its data."""
+    """Remove the settings of the old cluster's engine, which were cloned with its data."""
     observed = nodes.observe()
     for node in observed.reachable:
-        with connected(node.endpoint, nodes.accounts.admin) as link:
-            replication.forget_settings(link)
+        with connected(node.endpoint, nodes.accounts.admin) as connection:
+            replication.forget_settings(connection)
     return observed
 
 
 def await_last(nodes: PatroniNodes, last: Lsn) -> None:
-    """Wait until all nodes have received that record: Patroni may promote any of them.
+    """Wait until all nodes have received the WAL record at `last`: Patroni may promote any of them.
 
     Raises:
         HaopError: no node runs, or the record does not arrive.
@@ -93,9 +93,9 @@ def await_last(nodes: PatroniNodes, last: Lsn) -> None:
     if not (standbys := nodes.observe().standbys):
         raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
     for node in standbys:
-        with connected(node.endpoint, nodes.accounts.admin) as link:
+        with connected(node.endpoint, nodes.accounts.admin) as connection:
             wait_until(
-                lambda: replication.received(link, last),
+                lambda: replication.received(connection, last),
                 deadline=_LAST_BYTES_SECONDS,
                 pause=0.01,
                 waiting_for=f"{node.name} to receive the end of the WAL at {last}",
@@ -103,7 +103,7 @@ def await_last(nodes: PatroniNodes, last: Lsn) -> None:
 
 
 def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
-    """Tell Patroni that this is no copy any more: it promotes the leader."""
+    """Remove `standby_cluster` from the configuration, so that Patroni promotes the standby leader."""
     if nodes.observe().primary:
         return
     _start(nodes, progress)
@@ -115,7 +115,7 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
         hint="haop logs",
     )
     if nodes.observe().primary:
-        return  # an earlier call has asked for it
+        return  # an earlier call has requested the promotion
     await_last(nodes, last)
     with progress.step(f"Patroni promotes {leader}"):
         nodes.request(leader, "/config", {"standby_cluster": None}, method="PATCH")
@@ -134,7 +134,7 @@ def _leader(nodes: PatroniNodes) -> str | None:
 
 
 def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
-    """Stop all nodes, the primary last, so that nobody takes over. Returns the position of its last record.
+    """Stop all nodes, the primary last to prevent a failover. Returns the position of the primary's last record.
 
     Raises:
         HaopError: the primary did not shut down cleanly.
@@ -154,11 +154,11 @@ def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
 
 
 def seal(nodes: PatroniNodes) -> None:
-    """In etcd it follows a primary that does not exist: also `docker start` makes nobody primary.
+    """Make this a standby cluster of a primary that does not exist, so that even `docker start` yields no primary.
 
-    A node that Patroni was just about to promote is demoted within its next loops.
+    A node that Patroni was just about to promote is demoted within the next HA loops.
     """
-    dynamic_configuration.change(nodes, standby_of(_NOBODY))
+    dynamic_configuration.change(nodes, standby_of(_NO_SOURCE))
     sealed_at, loops = SYSTEM_CLOCK.monotonic(), 2 * PACES[nodes.spec.hosts.pace].loop_wait
 
     def settled() -> bool:

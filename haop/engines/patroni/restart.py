@@ -1,4 +1,4 @@
-"""Restarts that an operator asks Patroni for."""
+"""`haop restart` through Patroni: in place, or rolling with a switchover."""
 
 from collections.abc import Callable, Collection, Iterable
 
@@ -35,7 +35,7 @@ def restart(
     """Restart the standbys, then the primary: in place, or after a switchover.
 
     Raises:
-        Refused: one of them is not running.
+        Refused: one of the nodes is not running.
     """
     for name in only or ():
         if nodes.runtime.state(name).state is not State.RUNNING:
@@ -46,12 +46,14 @@ def restart(
     changes = pending(nodes, outdated)
     if rolling or not changes.primary_first(frozenset(names)):
         switch = (lambda: Switchover(nodes, None).run(progress, note)) if rolling else None
-        _each(nodes, progress, sorted(names, key=lambda name: name == primary), switch, outdated, note=note)
+        _restart_in_turn(nodes, progress, sorted(names, key=lambda name: name == primary), switch, outdated, note=note)
     if changes.lowers:  # a standby keeps the primary's higher value until the primary is lowered
-        _each(nodes, progress, sorted(names, key=lambda name: name != primary_of(nodes)), None, (), note=note)
+        _restart_in_turn(
+            nodes, progress, sorted(names, key=lambda name: name != primary_of(nodes)), None, (), note=note
+        )
 
 
-def _each(
+def _restart_in_turn(
     nodes: PatroniNodes,
     progress: Progress,
     names: Iterable[str],
@@ -60,7 +62,7 @@ def _each(
     *,
     note: Note,
 ) -> None:
-    """Restart them one after the other; the primary after a switchover, or in place."""
+    """Restart these nodes one after the other; the primary after a switchover, or in place."""
     primary = primary_of(nodes)
     for name in names:
         if name == primary and switch:
@@ -79,7 +81,7 @@ def _each(
 
 
 def _request(nodes: PatroniNodes, name: str) -> None:
-    """Ask for a restart; again if Patroni has not finished another task there, such as a switchover."""
+    """Request a restart; retry while that Patroni is busy with another task, such as a switchover."""
     refusals: list[HaopError] = []
 
     def accepted() -> bool:

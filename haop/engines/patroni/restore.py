@@ -1,7 +1,7 @@
-"""A Patroni cluster begins again with restored data.
+"""Switches a Patroni cluster to restored data.
 
-Patroni promotes nobody who is behind what etcd remembers, so etcd has to forget that. What is to be done is written
-down in etcd first: whoever starts the cluster next completes it before a node starts.
+Patroni promotes no node that is behind the position recorded in etcd, so those keys must be deleted. The plan is
+written to etcd first: the next `haop up`, from any machine, completes it before a node starts.
 """
 
 import shlex
@@ -19,16 +19,16 @@ from haop.postgres import control
 from haop.runtimes.base import RESTORED
 from haop.system.clock import SYSTEM_CLOCK
 
-_REMEMBERED = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
-# The clone of a node that is gone needs its space. A client of Docker does not wait long for silence.
+_STATE_KEYS = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
+# The clone needs the space of the deleted data. The dots keep the Docker client from timing out.
 _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
 
 
 def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]:
-    """See `Restorable`. etcd has a majority. The data of standbys are deleted: they are cloned again.
+    """Implements `Restorable`; needs etcd quorum. The data of the standbys are deleted, and cloned again later.
 
     Raises:
-        HaopError: a node may still be running; `haop up` goes on from there.
+        HaopError: a node may still be running; `haop up` resumes from there.
     """
     data = PurePosixPath(layout(nodes.spec.postgres).data)
     restored = data.with_name(f"{data.name}.{RESTORED}") / control.PATH
@@ -41,7 +41,7 @@ def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]
 
 
 def complete(nodes: PatroniNodes) -> None:
-    """Put the data in their places, if a restore was to do that. Each step may be done twice.
+    """Swap the data directories if etcd has the plan of a restore. Each step is idempotent.
 
     Raises:
         HaopError: a node may still be running, or its host does not answer.
@@ -51,7 +51,7 @@ def complete(nodes: PatroniNodes) -> None:
         return
     primary, keep = plan["primary"], f'if [ ! -d "{plan["aside"]}" ]; then mv "$PGDATA" "{plan["aside"]}"; fi'
     order = sorted((node.name for node in nodes.spec.nodes), key=lambda name: name == primary)
-    for name in order:  # the primary last: nobody takes over
+    for name in order:  # the primary last, to prevent a failover
         runtime.stop(name)
     if left := [name for name in order if runtime.state(name).state not in {State.STOPPED, State.ABSENT}]:
         raise HaopError(f"{left[0]} has not stopped, so its data cannot be replaced", hint="haop status, then haop up")
@@ -62,17 +62,17 @@ def complete(nodes: PatroniNodes) -> None:
             script = f'if [ -d "$PGDATA.{RESTORED}" ]; then {script}; mv "$PGDATA.{RESTORED}" "$PGDATA"; fi'
             script += f"; {_record_settings(nodes)}"
         run_beside(nodes, name, f"{script}; {_DELETE}")
-    # No node makes a new cluster, and who has these data becomes the primary.
+    # No node may bootstrap a new cluster; the node with this system identifier becomes the primary.
     client.put(members, tls, nodes.key("initialize"), plan["system"])
     if client.read(members, tls, nodes.key("config")) is None:
         client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
     client.write(members, tls, nodes.key(election.GIVEN_UP), dict.fromkeys(election.removed_nodes(nodes)))
-    for name in (*_REMEMBERED, "restoring"):
+    for name in (*_STATE_KEYS, "restoring"):
         client.delete(members, tls, nodes.key(name))
 
 
 def _record_settings(nodes: PatroniNodes) -> str:
-    """A command that writes the cluster's limits into the control file, which has those of the recovery.
+    """A shell command that replaces the recovery's limits in the control file with the cluster's.
 
     Patroni starts every server with at least the limits of its control file, and would have to restart them all.
     """

@@ -1,4 +1,4 @@
-"""Changes of roles that an operator asks Patroni for. Each waits for what it observes, not for Patroni's word."""
+"""Switchover, failover, rejoin and rebuild through Patroni. Each waits for the effect, not for Patroni's reply."""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -8,11 +8,9 @@ from typing import Any
 
 from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
 from haop.engines.nodes import choose
-from haop.engines.patroni import etcd_quorum
-from haop.engines.patroni import survey as stored
+from haop.engines.patroni import etcd_quorum, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
-from haop.engines.patroni.survey import most_advanced, survey
 from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
@@ -22,7 +20,7 @@ from haop.system.waiting import wait_until
 
 _MOVE_SECONDS = 90.0
 
-_READY_SECONDS = 20.0  # a start of Patroni and of its server, and two of its loops
+_READY_SECONDS = 20.0  # the start of Patroni and of its server, and two HA loops
 
 
 class Switchover:
@@ -34,11 +32,10 @@ class Switchover:
 
     @cached_property
     def plan(self) -> Switch:
-        """See `candidates.await_one`."""
-        return await_one(self._nodes, self._to)
+        return _await_candidate(self._nodes, self._to)
 
     def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
-        """Ask for it, wait until the new primary accepts writes, and until the old one streams from it."""
+        """Request the switchover; wait until the new primary accepts writes and the old one streams from it."""
         nodes, plan = self._nodes, self.plan
         before = nodes.observe()
         following = frozenset(node.name for node in before.standbys if before.streams(node.name)) - {plan.new} | {
@@ -56,7 +53,7 @@ class Switchover:
 
 
 class Failover:
-    """Patroni fails over by itself. It does not promote a standby that may lack writes: an operator may."""
+    """A manual failover. Patroni fails over by itself, but not to a standby that may lack writes; an operator may."""
 
     def __init__(self, nodes: PatroniNodes, to: str | None, *, accept_loss: bool) -> None:
         self._nodes = nodes
@@ -68,7 +65,7 @@ class Failover:
         """The most advanced standby.
 
         Raises:
-            Refused: a primary answers; or Patroni has not had its time, and the operator did not accept a loss.
+            Refused: a primary answers; or the operator did not accept a loss, so the failover is left to Patroni.
             NoPrimary: no standby answers.
         """
         status = self._nodes.observe()
@@ -76,7 +73,7 @@ class Failover:
             hint = "to move the primary: haop switchover"
             raise Refused(f"{status.primaries[0].name} is primary and accepts writes", hint=hint)
         with suppress(ConnectionFailed):
-            keys = stored.read(self._nodes)
+            keys = survey.read(self._nodes)
             if address := keys.misplaced(self._nodes.spec).get(keys.leader or ""):
                 hint = "if haop.toml is right: haop up; else correct it"
                 raise Refused(f"{keys.leader} at {address} is the primary; haop.toml does not have it there", hint=hint)
@@ -86,10 +83,10 @@ class Failover:
                 f"{' and '.join(lost)} do not answer: without them etcd has no majority, and nobody may promote",
                 hint="if they are lost for good: haop failover --accept-loss; else start them",
             )
-        able = [node for node in status.standbys if self._to in {None, node.name}]
-        if not able and lost and not self._to and (found := survey(self._nodes).found):
-            return Promotion(most_advanced(found, None), (), without=lost)
-        if not able:
+        eligible = [node for node in status.standbys if self._to in {None, node.name}]
+        if not eligible and lost and not self._to and (found := survey.survey(self._nodes).found):
+            return Promotion(survey.most_advanced(found, None), (), without=lost)
+        if not eligible:
             silent = f"{self._to} does not answer" if self._to else "no standby answers"
             raise NoPrimary(f"{silent}: there is nothing to promote", hint="haop up")
         if not self._accept_loss:
@@ -97,19 +94,19 @@ class Failover:
                 "Patroni promotes a standby by itself, unless that would lose writes",
                 hint="see why it does not: haop logs; to promote one all the same: haop failover --accept-loss",
             )
-        return Promotion(max(able, key=lambda node: node.server.wal_end).name, (), without=lost)
+        return Promotion(max(eligible, key=lambda node: node.server.wal_end).name, (), without=lost)
 
     def run(self, progress: Progress, note: Note) -> Promotion:
-        """Ask for it, and wait until the standby accepts writes."""
+        """Request the failover, and wait until the standby accepts writes."""
         plan = self.plan
         if plan.without:
             etcd_quorum.force_new_cluster(self._nodes, progress)
             if self._nodes.observe().standbys:
                 etcd_quorum.await_end_of_lease(self._nodes)
-            else:  # it was stopped, or has started while etcd had no majority
+            else:  # the node was stopped, or started while etcd had no quorum
                 Converging(self._nodes, self._nodes.services(), progress, accept_loss=True).run()
             note("goes on without " + " and ".join(plan.without), "etcd")
-        if self._nodes.observe().primary:  # Patroni was as quick
+        if self._nodes.observe().primary:  # Patroni has already failed over
             return plan
         with progress.step(f"Patroni promotes {plan.node}"):
             self._nodes.request(plan.node, "/failover", {"candidate": plan.node})
@@ -119,7 +116,7 @@ class Failover:
 
 
 class Rejoin:
-    """Patroni makes a node a standby whenever it runs."""
+    """Starts a node; Patroni makes every running node a standby by itself."""
 
     def __init__(self, nodes: PatroniNodes, node: str) -> None:
         self._nodes = nodes
@@ -127,16 +124,16 @@ class Rejoin:
 
     @cached_property
     def plan(self) -> Rejoining:
-        """That it is started.
+        """The plan is always to start the node.
 
         Raises:
-            Refused: it is the primary.
+            Refused: the node is the primary.
         """
-        require_standby(self._nodes, self._node)
+        _require_standby(self._nodes, self._node)
         return Rejoining(f"start {self._node}; Patroni rewinds it if its timeline has diverged", rewinds=True)
 
     def run(self, progress: Progress, note: Note) -> str:
-        """Start it, and wait until it streams."""
+        """Start the node, and wait until it streams."""
         self._nodes.runtime.resume(self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
             self._nodes.runtime.start(self._nodes.services()[self._node])
@@ -154,18 +151,18 @@ class Rebuild:
 
     @cached_property
     def plan(self) -> str:
-        """What is discarded.
+        """A sentence that names the discarded data.
 
         Raises:
-            Refused: it is the primary, or does not run.
+            Refused: the node is the primary, or is not running.
         """
-        require_standby(self._nodes, self._node)
+        _require_standby(self._nodes, self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
             raise Refused(f"{self._node} is not running", hint="start it: haop up")
         return f"delete the data of {self._node}, then clone the primary"
 
     def run(self, progress: Progress, note: Note) -> str:
-        """Ask for it, and wait until it streams."""
+        """Request the reinitialisation, and wait until the node streams."""
         before = self._started_at()
         with progress.step(f"Patroni deletes the data of {self._node} and clones the primary"):
             self._nodes.request(self._node, "/reinitialize", {"force": True})
@@ -180,17 +177,17 @@ class Rebuild:
         return ""
 
     def _started_at(self) -> datetime | None:
-        """When its server was started; None if it does not answer."""
+        """The start time of the node's server; None if it does not answer."""
         node = self._nodes.observe().node(self._node)
         return node.server.started_at if isinstance(node, Reachable) else None
 
 
-def require_standby(nodes: PatroniNodes, name: str) -> None:
-    """Make sure that another node is the primary.
+def _require_standby(nodes: PatroniNodes, name: str) -> None:
+    """Check that another node is the primary.
 
     Raises:
-        Refused: this one is.
-        NoPrimary: there is none.
+        Refused: this node is the primary.
+        NoPrimary: there is no primary.
     """
     primaries = [node.name for node in nodes.observe().primaries]
     if name in primaries:
@@ -203,7 +200,7 @@ def await_primary(nodes: PatroniNodes, name: str) -> None:
     """Wait until that node is the only primary.
 
     Raises:
-        DeadlineExceeded: it is not; Patroni may have refused silently, and its log says why.
+        DeadlineExceeded: the node was not promoted; Patroni may have refused silently, and its log says why.
     """
 
     def promoted() -> bool:
@@ -219,7 +216,7 @@ def await_primary(nodes: PatroniNodes, name: str) -> None:
     )
 
 
-def await_one(nodes: PatroniNodes, to: str | None) -> Switch:
+def _await_candidate(nodes: PatroniNodes, to: str | None) -> Switch:
     """Choose `to`, or the best standby that is ready; wait some seconds for standbys that are about to be.
 
     Raises:
@@ -228,7 +225,7 @@ def await_one(nodes: PatroniNodes, to: str | None) -> Switch:
     """
 
     def settled() -> tuple[ClusterStatus, set[str]] | None:
-        status, found = _look(nodes)
+        status, found = _probe_candidates(nodes)
         if not is_worth_waiting(status, found, to):
             return status, found
         for node in status.reachable:
@@ -238,7 +235,7 @@ def await_one(nodes: PatroniNodes, to: str | None) -> Switch:
     try:
         status, found = wait_until(settled, deadline=_READY_SECONDS, pause=0.2, waiting_for="a standby to be ready")
     except DeadlineExceeded:
-        status, found = _look(nodes)
+        status, found = _probe_candidates(nodes)
     plan = choose(status, to, found)
     if plan.new not in found:
         problem = f"switchover not started: Patroni would not promote {plan.new}"
@@ -256,16 +253,16 @@ def ready(status: ClusterStatus, members: Iterable[Mapping[str, Any]], *, sync: 
 
 
 def is_worth_waiting(status: ClusterStatus, found: set[str], to: str | None) -> bool:
-    """Whether a standby runs and may stream soon, or the wanted one streams and is not among the ready ones yet."""
+    """Whether a running standby may stream soon, or the wanted standby streams but is not ready yet."""
     if not status.primary or to == status.primary.name:
         return False
     running = {node.name for node in status.nodes if node.service.state is State.RUNNING} - {status.primary.name}
-    able = {name for name in running if not status.replay_hold(name) and not status.lacks_wal(name)}
-    wanted = able & {to} if to else able
-    return bool(wanted) and not (wanted & found and all(map(status.streams, able)))
+    eligible = {name for name in running if not status.replay_hold(name) and not status.lacks_wal(name)}
+    wanted = eligible & {to} if to else eligible
+    return bool(wanted) and not (wanted & found and all(map(status.streams, eligible)))
 
 
-def _look(nodes: PatroniNodes) -> tuple[ClusterStatus, set[str]]:
+def _probe_candidates(nodes: PatroniNodes) -> tuple[ClusterStatus, set[str]]:
     status, members = nodes.observe(), list[Mapping[str, Any]]()
     if status.primary:
         with suppress(ConnectionFailed):

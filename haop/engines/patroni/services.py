@@ -1,4 +1,4 @@
-"""The services of a Patroni cluster: a member of etcd on each host that votes, and the nodes."""
+"""The services of a Patroni cluster with their configuration files: etcd members, nodes, watchers and proxies."""
 
 import hashlib
 import json
@@ -21,7 +21,7 @@ from haop.system.files import shipped
 
 _ETCD = "gcr.io/etcd-development/etcd"
 ETCD_IMAGE = f"{_ETCD}:v{ETCD_VERSION}"
-_KEPT = "haop-initial.conf"  # in the data directory: the settings that init scripts have made
+_INITIAL_SETTINGS = "haop-initial.conf"  # in the data directory: the settings that init scripts have made
 _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
@@ -39,14 +39,14 @@ _SHARED = {
 def services(
     spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | None = None, *, new: bool = False
 ) -> Mapping[str, Service]:
-    """The members of etcd, then the nodes.
+    """The etcd members, then the nodes, the watchers and the proxies.
 
     Args:
         spec: the cluster.
         secrets: the passwords of `.env`.
-        tls: the folder of the cluster's authority, which exists.
-        source: the primary of another cluster that this one begins as a copy of.
-        new: whether a node may create a database. Otherwise one without data waits for a primary to clone.
+        tls: the folder of the cluster's certificate authority, which must exist.
+        source: the primary of another cluster, of which this one starts as a standby cluster.
+        new: whether a node may bootstrap a database. Otherwise a node without data waits for a primary to clone.
     """
     voters = {f"{VOTER}{name}": _voter(spec, spec.hosts.host(name), tls) for name in spec.hosts.voters}
     watchers = {f"{WATCHER}{name}": _watcher(spec, spec.hosts.host(name), secrets, tls) for name in spec.watched_hosts}
@@ -74,9 +74,9 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 
 
 def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
-    """Its configuration file (etcd's documentation, "Configuration options")."""
+    """The configuration file of a member (etcd's documentation, "Configuration options")."""
     port = spec.hosts.etcd_port
-    certified = {
+    transport_security = {
         "cert-file": str(_FILES / "node.crt"),
         "key-file": str(_FILES / "node.key"),
         "client-cert-auth": True,
@@ -91,9 +91,9 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
         "listen-peer-urls": f"https://{host.bound}:{port + 1}",
         "initial-advertise-peer-urls": f"https://{host.address}:{port + 1}",
         "initial-cluster": ",".join(members),
-        "initial-cluster-state": "existing",  # only haop begins a new one; without data a member does not start
-        "client-transport-security": certified,
-        "peer-transport-security": certified,
+        "initial-cluster-state": "existing",  # only haop bootstraps a new cluster; a member without data does not start
+        "client-transport-security": transport_security,
+        "peer-transport-security": transport_security,
         "auto-compaction-mode": "periodic",
         "auto-compaction-retention": "1h",
         "log-level": "warn",
@@ -103,20 +103,21 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
 def _node(
     spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None, *, new: bool
 ) -> Service:
-    place = spec.hosts.host(spec.host_of(node.name))
-    rendered = rendering.stack(spec, {node.name: Endpoint(place.address, node.port)}, admission.named(spec.hosts))
-    settings = _patroni(spec, node, place, secrets, rendered["pg_hba.conf"])
+    host = spec.hosts.host(spec.host_of(node.name))
+    rendered = rendering.stack(spec, {node.name: Endpoint(host.address, node.port)}, admission.named(spec.hosts))
+    settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
     if not (new or source):
         del settings["bootstrap"]
+    initial = f"{layout(spec.postgres).data}/{_INITIAL_SETTINGS}"
     files = {
         "patroni.yml": json.dumps(settings, indent=1),
-        "postgresql.conf": f"include_if_exists '{layout(spec.postgres).data}/{_KEPT}'\n{rendered['postgresql.conf']}",
+        "postgresql.conf": f"include_if_exists '{initial}'\n{rendered['postgresql.conf']}",
         "superuser_password": secrets.postgres_password,  # for a restore, and for init scripts
         **_new_cluster(spec, secrets),
-        **_certificate(tls, node.name, place.address, _names_of_endpoint(spec)),
+        **_certificate(tls, node.name, host.address, _endpoint_names(spec)),
     }
-    # With other scripts a container is outdated, as one with another mount would be.
+    # A change of the init scripts makes the container outdated, as a change of a mount would.
     scripts = {"HAOP_INIT_SCRIPTS": spec.compose.init_scripts} if spec.compose.init_scripts else {}
     return Service(
         name=node.name,
@@ -135,7 +136,7 @@ def _node(
 
 
 def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
-    """The files that make a new cluster, with its roles and its database, before init scripts run in it."""
+    """The files that bootstrap a new cluster, with its roles and its database, before the init scripts run."""
     accounts = {
         "REPLICATION": (secrets.replication_user, secrets.replication_password),
         "REWIND": (secrets.rewind_user, secrets.rewind_password),
@@ -145,7 +146,7 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
         "files": _FILES,
         "programs": _programs(spec),
         "failure": FAILURE,
-        "kept": _KEPT,
+        "kept": _INITIAL_SETTINGS,
         "users": {purpose: shlex.quote(user) for purpose, (user, _) in accounts.items()},
     }
     return {
@@ -160,7 +161,7 @@ def _programs(spec: ClusterSpec) -> str:
 
 
 def _image(spec: ClusterSpec) -> dict[str, Any]:
-    """What the image is built from, and a name that changes with it."""
+    """The build inputs of the Patroni image, and a tag that changes with them."""
     files = {f"patroni/{name}": shipped("compose") / "patroni" / name for name in ("Dockerfile", "requirements.txt")}
     files |= {f"patroni/agent/{name}": shipped("agent") / name for name in _AGENT}
     inputs = "".join(file.read_text(encoding="utf-8") for file in files.values()) + node_image(spec)
@@ -173,13 +174,13 @@ def _image(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> Service:
-    places, name = spec.hosts, f"{WATCHER}{host.name}"
+    hosts, name = spec.hosts, f"{WATCHER}{host.name}"
     settings = {
         "project": spec.name,
         "nodes": [node.name for node in spec.nodes if spec.host_of(node.name) == host.name],
-        "etcd": [f"https://{places.host(voter).address}:{places.etcd_port}" for voter in places.voters],
+        "etcd": [f"https://{hosts.host(voter).address}:{hosts.etcd_port}" for voter in hosts.voters],
         "key": f"/haop/{spec.name}/leader",
-        **_of_features(spec, host, secrets),
+        **_feature_settings(spec, host, secrets),
     }
     files = {"watch.json": json.dumps(settings, indent=1), **_certificate(tls, name, host.address)}
     return Service(
@@ -195,7 +196,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
-    """The endpoint of a host. Patroni's REST interface says who the primary is."""
+    """The HAProxy endpoint of a host. It finds the primary through Patroni's REST API."""
     assert spec.endpoint
     name = f"{PROXY}{host.name}"
     own = _certificate(tls, name, host.address)
@@ -221,13 +222,13 @@ def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         stop_signal="SIGTERM",
         command=("haproxy", "-W", "-db", "-f", str(_FILES / "haproxy.cfg")),
         secrets={PurePosixPath(path): text for path, text in files.items()},
-        # A container that is to have other settings counts as outdated: `up` asks before it cuts sessions.
+        # Changed settings make the container outdated, so `up` asks before it disconnects sessions.
         environment={"HAOP_SETTINGS": hashlib.sha256(settings.encode()).hexdigest()[:12]},
     )
 
 
-def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
-    """Its configuration file (Patroni's documentation, "YAML Configuration Settings"); JSON is YAML, too."""
+def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
+    """A node's patroni.yml (Patroni's documentation, "YAML Configuration Settings"); JSON is valid YAML."""
     own = {"certfile": str(_FILES / "node.crt"), "keyfile": str(_FILES / "node.key")}
     locale = [word.removeprefix("--").split("=") for word in rendering.locale(spec.postgres).split()]
     return {
@@ -239,8 +240,8 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secret
             "dateformat": "%Y-%m-%d %H:%M:%S",
         },
         "restapi": {
-            "listen": f"{place.bound}:{https.port_of(node)}",
-            "connect_address": f"{place.address}:{https.port_of(node)}",
+            "listen": f"{host.bound}:{https.port_of(node)}",
+            "connect_address": f"{host.address}:{https.port_of(node)}",
             "cafile": str(_FILES / "ca.crt"),
             "verify_client": "required",
             **own,
@@ -257,21 +258,21 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secret
             "dcs": dynamic(spec),
             "initdb": ["data-checksums", {"encoding": "UTF8"}, *({name: value} for name, value in locale)],
         },
-        "postgresql": _server(spec, node, place, secrets, access),
+        "postgresql": _server(spec, node, host, secrets, access),
     }
 
 
-def _server(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
-    """How Patroni runs the server, and who may connect."""
-    proof = {"sslmode": "verify-full", "sslrootcert": str(_FILES / "ca.crt")}
+def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
+    """The `postgresql` section of patroni.yml: the server's settings, authentication and pg_hba.conf."""
+    verification = {"sslmode": "verify-full", "sslrootcert": str(_FILES / "ca.crt")}
     accounts = {
         "superuser": ("postgres", secrets.postgres_password),
         "replication": (secrets.replication_user, secrets.replication_password),
         "rewind": (secrets.rewind_user, secrets.rewind_password),
     }
     return {
-        "listen": f"{place.bound}:{node.port}",
-        "connect_address": f"{place.address}:{node.port}",
+        "listen": f"{host.bound}:{node.port}",
+        "connect_address": f"{host.address}:{node.port}",
         "data_dir": layout(spec.postgres).data,
         "bin_dir": _programs(spec),
         "bin_name": {"initdb": str(_FILES / "initdb.sh")},
@@ -281,7 +282,8 @@ def _server(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets
         "use_unix_socket_repl": True,
         "basebackup": [{"checkpoint": "fast"}],
         "authentication": {
-            name: {"username": user, "password": password, **proof} for name, (user, password) in accounts.items()
+            name: {"username": user, "password": password, **verification}
+            for name, (user, password) in accounts.items()
         },
         "parameters": {
             "unix_socket_directories": "/var/run/postgresql",
@@ -298,8 +300,8 @@ def _server(spec: ClusterSpec, node: NodeSpec, place: HostSpec, secrets: Secrets
     }
 
 
-def _names_of_endpoint(spec: ClusterSpec) -> list[str]:
-    """TLS ends at the servers, so their certificates need each address at which it can be reached."""
+def _endpoint_names(spec: ClusterSpec) -> list[str]:
+    """The endpoint's addresses. TLS terminates at the servers, so their certificates must name each of them."""
     is_public = spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS
     return [host.address for host in spec.hosts.machines] if is_public else []
 
@@ -316,7 +318,7 @@ def standby_of(source: Endpoint) -> dict[str, Any]:
 
 
 def dynamic(spec: ClusterSpec) -> dict[str, Any]:
-    """Patroni's dynamic configuration, which lies in etcd and is the same for all nodes."""
+    """Patroni's dynamic configuration, which is stored in etcd and is the same for all nodes."""
     pace, names = PACES[spec.hosts.pace], [node.name for node in spec.nodes]
     archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
     return {
@@ -324,10 +326,10 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "loop_wait": pace.loop_wait,
         "retry_timeout": pace.retry_timeout,
         "maximum_lag_on_failover": 2**20,
-        # A leader that is cut off acknowledges nothing then: without a majority no commit is complete.
+        # A partitioned leader then acknowledges nothing: no commit completes without a quorum.
         "synchronous_mode": "quorum" if spec.durability is Durability.SYNC else False,
         "synchronous_mode_strict": spec.sync_strict,
-        "failsafe_mode": True,  # the primary stays while etcd is away, if every node agrees
+        "failsafe_mode": True,  # the primary stays primary while etcd is down, if it reaches every node
         "check_timeline": True,
         "primary_start_timeout": 30,
         "primary_stop_timeout": 30,
@@ -342,7 +344,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
     }
 
 
-def _of_features(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
+def _feature_settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
     """The settings that features add to those of a host's watcher."""
     added = (module.settings(spec, host, secrets) for module in features.modules("watcher"))
     return {key: value for settings in added for key, value in settings.items()}

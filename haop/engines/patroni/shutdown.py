@@ -13,13 +13,13 @@ from haop.model.service import State
 from haop.system.waiting import wait_until
 
 _SETTINGS = "patroni.yml"
-# A client of Docker does not wait long for silence.
+# The dots keep the Docker client from timing out.
 _STOP = 'while sleep 3; do echo .; done & "$0" stop --mode fast --timeout 120; kill "$!"'
-_RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
+_RELOAD_SECONDS = 15.0  # two HA loops, plus a margin
 
 
 def stop(nodes: PatroniNodes, name: str) -> None:
-    """Stop a node without a failover. A node that cannot be kept from a promotion is stopped before it."""
+    """Stop a node without a failover. Any other node that cannot be tagged `nofailover` is stopped first."""
     others = [node.name for node in nodes.spec.nodes if node.name != name]
     running = [other for other in others if nodes.runtime.state(other).state in {State.RUNNING, State.PAUSED}]
     candidates = [other for other in running if not _forbid_promotion(nodes, other)]
@@ -28,7 +28,7 @@ def stop(nodes: PatroniNodes, name: str) -> None:
 
 
 def stop_node(nodes: PatroniNodes, name: str) -> None:
-    """Stop a node cleanly. A paused Patroni leaves its server running, which the end of the container would kill."""
+    """Stop a node cleanly. A paused Patroni leaves its server running, and the container's exit would kill it."""
     with suppress(HaopError, KeyError):  # no Patroni or no server is running, or haop.toml does not have the node
         if nodes.ask(name, "/patroni").body.get("pause"):
             program = f"/usr/lib/postgresql/{nodes.spec.postgres}/bin/pg_ctl"
@@ -37,7 +37,7 @@ def stop_node(nodes: PatroniNodes, name: str) -> None:
 
 
 def allow_promotion(nodes: PatroniNodes) -> None:
-    """Have nodes that an interrupted `haop down` has left running read their files, which `haop up` has restored."""
+    """Reload nodes that an interrupted `haop down` left tagged `nofailover`; `haop up` has restored their files."""
     for node in nodes.spec.nodes:
         with suppress(HaopError):
             if nodes.runtime.state(node.name).state is State.RUNNING and _is_forbidden(nodes, node.name):
@@ -46,7 +46,7 @@ def allow_promotion(nodes: PatroniNodes) -> None:
 
 
 def _await_removal(nodes: PatroniNodes, name: str) -> None:
-    """The leader's choice and `haop status` go by the tags in etcd, which a member renews in its loop."""
+    """Wait until etcd has no `nofailover` for the node: elections and `haop status` read the tags from there."""
 
     def is_removed() -> bool:
         nodes.look_now(name)
@@ -57,7 +57,7 @@ def _await_removal(nodes: PatroniNodes, name: str) -> None:
 
 
 def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
-    """Returns whether its Patroni has the tag."""
+    """Tag a node `nofailover`. Returns whether its Patroni has the tag."""
 
     def has_reloaded() -> bool:
         nodes.look_now(name)

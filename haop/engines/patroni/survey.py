@@ -1,4 +1,4 @@
-"""A cluster without Patroni running: reads the nodes' data and the keys in etcd, and chooses the first primary."""
+"""Inspects a cluster without Patroni: reads the data directories and the keys in etcd, and picks the first primary."""
 
 import json
 import re
@@ -41,7 +41,7 @@ _MEMBERS = "members/"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Data:
-    """What the data directory of a node holds."""
+    """The state of a node's data directory, from its control file and its WAL."""
 
     system: str  # the system identifier
     timeline: int
@@ -60,19 +60,19 @@ class Data:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Memory:
-    """What etcd remembers of the last primary."""
+    """The last primary and its synchronous standbys, as recorded in etcd."""
 
     leader: str | None = None  # None: an asynchronous cluster that never had a promotion
     timeline: int = 1
     synchronous: frozenset[str] = frozenset()  # standbys
-    quorum: int = 0  # so many of them may lack an acknowledged write
+    quorum: int = 0  # this many of them may lack an acknowledged write
 
 
 def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
     """The node with the latest WAL; of equal ones, the last primary.
 
     Raises:
-        Refused: they have different databases.
+        Refused: the nodes have different system identifiers.
     """
     if len({data.system for data in found.values()}) > 1:
         each = ", ".join(f"{name} has {data.system} ({data})" for name, data in found.items())
@@ -92,11 +92,11 @@ def risk(
     blank: Collection[str],
     removed: Collection[str],
 ) -> str | None:
-    """Why the most advanced of these nodes may lack acknowledged writes; None if nothing says so.
+    """Why the most advanced of these nodes may lack acknowledged writes; None if there is no sign of that.
 
     Args:
         found: the data of the nodes that can start.
-        memory: None if etcd has lost it.
+        memory: the last leader according to etcd; None if etcd has lost its data.
         silent: nodes whose hosts do not answer.
         blank: nodes that have no data.
         removed: nodes that have data, but are not in haop.toml.
@@ -104,17 +104,17 @@ def risk(
     best = found[most_advanced(found, memory)]
     is_current = memory is not None and best.timeline >= memory.timeline
     if memory and is_current:
-        current = {name for name, data in found.items() if data.timeline >= memory.timeline}  # no former copy of a node
+        current = {name for name, data in found.items() if data.timeline >= memory.timeline}  # excludes stale copies
         has_primary = memory.leader in current if memory.leader else best.primary
         if has_primary or len(memory.synchronous & current) > memory.quorum:
             return None
     if silent:
-        who = (
+        holder = (
             f"the last primary {memory.leader}"
             if memory and memory.leader in silent
             else " and of ".join(sorted(silent))
         )
-        return f"the host of {who} does not answer: it may have later data"
+        return f"the host of {holder} does not answer: it may have later data"
     if memory and is_current and (best.complete or not (blank or removed)):
         return None
     if removed:
@@ -126,7 +126,7 @@ def risk(
 
 
 def still_given_up(given_up: Collection[str], found: Mapping[str, Data], memory: Memory | None) -> set[str]:
-    """Of the nodes whose data an operator has given up, those that have not rejoined since."""
+    """The nodes whose data an operator has abandoned and that have not rejoined since."""
 
     def has_rejoined(name: str) -> bool:
         data = found.get(name)
@@ -138,7 +138,7 @@ def still_given_up(given_up: Collection[str], found: Mapping[str, Data], memory:
 
 @dataclass(slots=True)
 class Survey:
-    """The nodes of haop.toml, by what they hold."""
+    """The nodes of haop.toml, grouped by the state of their data directories."""
 
     found: dict[str, Data] = field(default_factory=dict)
     blank: list[str] = field(default_factory=list)
@@ -147,7 +147,7 @@ class Survey:
 
 
 def survey(nodes: PatroniNodes) -> Survey:
-    """Read all hosts at once."""
+    """Read the data directories of all nodes, one thread per host."""
     names, read = [node.name for node in nodes.spec.nodes], dict[str, Data | None]()
     damaged: dict[str, str] = {}
 
@@ -203,7 +203,7 @@ def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """The keys of one cluster."""
+    """A snapshot of the cluster's keys in etcd."""
 
     keys: Mapping[str, str]
 
@@ -219,12 +219,12 @@ class Stored:
 
     @property
     def members(self) -> Mapping[str, Mapping[str, Any]]:
-        """What each running Patroni says about itself."""
+        """The member key of each running Patroni."""
         return {key.removeprefix(_MEMBERS): self.document(key) for key in self.keys if key.startswith(_MEMBERS)}
 
     @property
     def memory(self) -> Memory | None:
-        """The last primary and its synchronous standbys; None if no leader has run since etcd began."""
+        """The last primary and its synchronous standbys; None if no leader has run since etcd was bootstrapped."""
         if "status" not in self.keys:
             return None
         # An entry of the history has the timeline that ended and, as its fifth field, the node that was promoted.
@@ -243,14 +243,14 @@ class Stored:
         return {name: address for name, address in found.items() if address and address != wanted.get(name)}
 
     def document(self, key: str) -> Any:
-        """The JSON with that key; None if there is none."""
+        """The parsed JSON value of a key; None if the key does not exist."""
         return json.loads(self.keys.get(key) or "null")
 
 
 def read(nodes: PatroniNodes) -> Stored:
-    """All keys at one revision.
+    """Read all keys of the cluster at one revision.
 
     Raises:
-        ConnectionFailed: etcd has no majority.
+        ConnectionFailed: etcd has no quorum.
     """
     return Stored(client.below(nodes.voters(), nodes.project.tls, nodes.key()))

@@ -18,13 +18,13 @@ class ArchivedWal:
     """The files of `pg_wal`, from the archive's folder."""
 
     def __init__(self, data: Data, service: str, folder: PurePosixPath) -> None:
-        """`data`: of the runtime; `folder`: with the WAL, as that service sees it."""
+        """`data`: the runtime's file access; `folder`: the path of the archived WAL inside `service`."""
         self._data = data
         self._service = service
         self._folder = folder
 
     def is_behind(self, at: Advance, highest: int) -> bool:
-        """Whether a standby has all WAL that was received.
+        """Whether a standby has all WAL that the archive has received.
 
         Args:
             at: the standby's position.
@@ -47,25 +47,25 @@ class ArchivedWal:
         except UnreadableWalError:
             return False
 
-    def _found(self, path: PurePosixPath) -> PurePosixPath:
-        """A file's place; the segment that was being received is called partial."""
+    def _archived_path(self, path: PurePosixPath) -> PurePosixPath:
+        """The path of a WAL file in the archive; the segment that was being received has the suffix `.partial`."""
         file = self._folder / path.name
         return file if self._data.holds(self._service, file) else file.with_name(f"{file.name}.partial")
 
     def holds(self, name: str, path: PurePosixPath) -> bool:
-        """Whether it was received."""
-        return self._data.holds(self._service, self._found(path))
+        """Whether the archive has this file."""
+        return self._data.holds(self._service, self._archived_path(path))
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """A history file."""
-        if path == control.PATH:  # asked for if the next segment is missing
+        if path == control.PATH:  # the salvage reads it if the next segment is missing
             raise HaopError("the archive has less WAL than the standby")
-        return self._data.read(self._service, self._found(path))
+        return self._data.read(self._service, self._archived_path(path))
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a segment."""
-        return self._data.pieces(self._service, self._found(path), offset)
+        return self._data.pieces(self._service, self._archived_path(path), offset)
 
     def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
-        """Give the standby's server access."""
-        return self._data.lend(self._service, [self._found(path) for path in files], to)
+        """Make these files readable for the server of the standby `to`."""
+        return self._data.lend(self._service, [self._archived_path(path) for path in files], to)

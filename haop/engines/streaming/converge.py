@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from haop.engines import nodes as verifying
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignored
+from haop.engines.nodes import have_started, verify_replay
 from haop.engines.streaming import recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
@@ -26,7 +26,7 @@ from haop.system.waiting import wait_until
 
 _START_SECONDS = 300.0
 _MAY_BE_STARTING = {NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST}
-_ENDED = {State.STOPPED, State.ABSENT}
+_EXITED = {State.STOPPED, State.ABSENT}
 
 _ANSWER_SECONDS = 30.0
 
@@ -39,7 +39,7 @@ class Plan:
     primary: str | None  # to start first
     standbys: tuple[str, ...]  # to start, or to clone if they have no data
     rejoin: tuple[str, ...]  # fenced nodes
-    left: tuple[str, ...] = ()  # they need a rebuild, which `haop up` does not start by itself
+    left: tuple[str, ...] = ()  # nodes that need a rebuild, which `haop up` does not start by itself
 
     def __str__(self) -> str:
         """What was done, for the audit trail."""
@@ -64,19 +64,19 @@ def plan_up(states: Mapping[str, ServiceState], primaries: frozenset[str], empty
     """
     down = [name for name, state in states.items() if state.state in {State.STOPPED, State.ABSENT}]
     fenced = [name for name in down if states[name].fenced]
-    able = [name for name in primaries if not states[name].fenced]
+    eligible = [name for name in primaries if not states[name].fenced]
     if empty == states.keys():
-        able = [next(iter(states))]
-    elif not able:
+        eligible = [next(iter(states))]
+    elif not eligible:
         hint = "promote the most advanced standby: haop failover (the standbys have been started)"
         if primaries and primaries | empty == states.keys():
             former = " or ".join(sorted(primaries))
             hint = f"restore the last primary's data; or accept their loss: haop failover --to {former} --accept-loss"
         raise NoPrimary("no primary: every former primary is fenced", hint=hint)
     # If a primary is running, the others follow it, also other nodes with a primary's data.
-    serves = any(name not in down for name in able)
-    first = [] if serves else [name for name in down if name in able]
-    if len(first) > 1 and len(first) == len(able):
+    has_running_primary = any(name not in down for name in eligible)
+    first = [] if has_running_primary else [name for name in down if name in eligible]
+    if len(first) > 1 and len(first) == len(eligible):
         hint = (
             "find out which is ahead: pg_controldata; then remove the data of the others (.haop/local/NODE/data; with "
             "compose, haop down, then their volumes), and clone them again: haop up"
@@ -110,7 +110,7 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
     if begun := intent.read(members.project):
         with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
             recovery.recover(members, begun.node)
-    plan = survey(members, services)
+    plan = _survey(members, services)
     _Converging(members, services, progress).run(plan)
     return plan
 
@@ -122,14 +122,14 @@ class _Converging:
         self.services = services
         self.progress = progress
         self.nodes = frozenset(node.name for node in members.spec.nodes)
-        self.left: set[str] = set()  # not awaited: nodes that need a rebuild, and delayed standbys
+        self.skipped: set[str] = set()  # not awaited: nodes that need a rebuild, and delayed standbys
 
     def run(self, plan: Plan) -> None:
-        self.mend_networks()
+        self.reconnect_networks()
         for name in plan.resume:
             with self.progress.step(f"unpause {name}"):
                 self.runtime.resume(name)
-        self.left |= {*plan.left}
+        self.skipped |= {*plan.left}
         if plan.primary:
             self.start_primary(plan.primary)
         primary_setup.restore_access(self.members)
@@ -142,7 +142,7 @@ class _Converging:
             self.rejoin(name)
         self.verify()
 
-    def mend_networks(self) -> None:
+    def reconnect_networks(self) -> None:
         """Reconnect nodes that an interrupted drill or an operator disconnected from the network."""
         for name in self.nodes:
             self.runtime.reconnect(name)
@@ -165,16 +165,18 @@ class _Converging:
             except HaopError:
                 if not self.runtime.state(name).needs_rebuild:
                     raise
-                self.left.add(name)  # a finding reports it, with the command
+                self.skipped.add(name)  # a finding reports it, with the command
 
     def set_up_primary(self) -> None:
         """Create what is missing: roles and the slots of the other nodes; set changed passwords."""
         primary = primary_setup.primary_of(self.members)
-        with primary_setup.link_to(self.members, primary) as link:
-            link.execute("SET synchronous_commit = local")
-            primary_setup.make_roles(self.members, link)
-            replication.ensure_slots(link, [node.slot for node in self.members.spec.nodes if node.name != primary])
-            converge_passwords(self.members, link)
+        with primary_setup.link_to(self.members, primary) as connection:
+            connection.execute("SET synchronous_commit = local")
+            primary_setup.make_roles(self.members, connection)
+            replication.ensure_slots(
+                connection, [node.slot for node in self.members.spec.nodes if node.name != primary]
+            )
+            _converge_passwords(self.members, connection)
 
     def start_standbys(self, names: tuple[str, ...]) -> None:
         """Start or clone them all at once, with the sidecars; meanwhile create the database on the primary."""
@@ -184,7 +186,7 @@ class _Converging:
         title += f"start {', '.join(sidecars)}; " if sidecars else ""
         with self.progress.step(f"{title}set up the database"), self.stopped_on_error(empty):
             # Running nodes, too: from now on Docker may restart them.
-            self.start((*names, *sidecars, *(name for name in self.nodes if self.runs(name))))
+            self.start((*names, *sidecars, *(name for name in self.nodes if self.is_running(name))))
             primary_setup.make_database(self.members)
             if self.members.spec.zero_loss or self.members.spec.sync_strict:
                 sync_standbys.restore(self.members)  # clones may take hours
@@ -202,7 +204,7 @@ class _Converging:
             raise
 
     def start(self, names: Collection[str]) -> None:
-        """Start these services at the same time."""
+        """Start these services in parallel."""
 
         def start(name: str) -> None:
             self.runtime.resume(name)
@@ -217,13 +219,12 @@ class _Converging:
         sidecars = (name for name in self.services if name not in self.nodes)
         return tuple(name for name in sidecars if runtime.state(name).state is not State.RUNNING)
 
-    def runs(self, name: str) -> bool:
-        """Whether that service is running."""
+    def is_running(self, name: str) -> bool:
         return self.runtime.state(name).state is State.RUNNING
 
     def await_unfinished(self, names: Collection[str]) -> None:
         """Wait for clones and rewinds that an earlier `up`, or Docker at boot, has started."""
-        if unfinished := tuple(name for name in names if self.runs(name) and self.is_unfinished(name)):
+        if unfinished := tuple(name for name in names if self.is_running(name) and self.is_unfinished(name)):
             with self.progress.step(f"wait for {', '.join(unfinished)} (clone or rewind in progress)"):
                 self.await_clones(unfinished)
 
@@ -232,45 +233,45 @@ class _Converging:
         return self.members.role_on_disk(name) is None or self.members.data.rejoining(name)
 
     def await_clones(self, names: tuple[str, ...]) -> None:
-        """Wait until each answers, or has ended. No deadline: the time depends on the size of the database."""
+        """Wait until each clone answers or has exited. No deadline: the time depends on the size of the database."""
         with guard_hold.release(self.members.project, "up"):
             wait_until(
-                lambda: verifying.have_started(self.members, names),
+                lambda: have_started(self.members, names),
                 deadline=math.inf,
                 pause=0.05,
                 waiting_for=f"{', '.join(names)} to be cloned",
             )
 
     def verify(self) -> None:
-        standbys = self.nodes - {primary_setup.primary_of(self.members), *self.left}
+        standbys = self.nodes - {primary_setup.primary_of(self.members), *self.skipped}
         for name in filter(self.members.data.rebuilding, standbys):
             with self.progress.step(f"complete the rebuild of {name}"):
                 rejoin(self.members, name, ignored)
         self.await_unfinished(standbys)
-        with self.progress.step(f"wait for every standby to stream{self.exceptions()}"):
+        with self.progress.step(f"wait for every standby to stream{self.skipped_suffix()}"):
             observed = self.await_streaming(standbys)
             sync_standbys.restore(self.members)
             restart.reload(self.members, observed)
         restart.unblock(self.members, self.progress)
         observed = self.await_streaming(standbys)  # some may have been restarted
-        self.left |= {node.name for node in observed.standbys} - {node.name for node in observed.replaying}
-        with self.progress.step(f"verify: every standby replays a token written on the primary{self.exceptions()}"):
-            verifying.verify_replay(self.members, observed)
+        self.skipped |= {node.name for node in observed.standbys} - {node.name for node in observed.replaying}
+        with self.progress.step(f"verify: every standby replays a token written on the primary{self.skipped_suffix()}"):
+            verify_replay(self.members, observed)
 
     def await_streaming(self, names: frozenset[str]) -> ClusterStatus:
         """Wait until they stream, except those that turn out to need a rebuild; a finding reports these."""
         while True:
             try:
-                return await_streaming(self.members, names - self.left, REJOIN_SECONDS)
+                return await_streaming(self.members, names - self.skipped, REJOIN_SECONDS)
             except HaopError:
-                unusable = {name for name in names - self.left if self.runtime.state(name).needs_rebuild}
+                unusable = {name for name in names - self.skipped if self.runtime.state(name).needs_rebuild}
                 if not unusable:
                     raise
-                self.left |= unusable
+                self.skipped |= unusable
 
-    def exceptions(self) -> str:
-        """The end of a step's title: the nodes that are not awaited."""
-        return f", except {', '.join(sorted(self.left))}" if self.left else ""
+    def skipped_suffix(self) -> str:
+        """The suffix of a step's title that names the nodes that are not awaited."""
+        return f", except {', '.join(sorted(self.skipped))}" if self.skipped else ""
 
     def require_one_primary(self) -> None:
         if not self._is_primary_known():
@@ -304,7 +305,7 @@ class _Converging:
     def _accepts_writes(self, name: str) -> bool:
         observed = self.members.observe()
         node = observed.node(name)
-        if node.service.state in _ENDED:
+        if node.service.state in _EXITED:
             raise HaopError(f"{name} ended: {self.members.exit_reason(name)}", hint=f"haop logs --node {name}")
         if isinstance(node, Unreachable) and node.refuses and node.code != FULL:
             if primary_setup.restore_access(self.members):
@@ -314,7 +315,7 @@ class _Converging:
         return recovery.accepts_writes(node)
 
 
-def survey(members: Members, services: Mapping[str, Service]) -> Plan:
+def _survey(members: Members, services: Mapping[str, Service]) -> Plan:
     """Read the state of all nodes, and plan.
 
     Raises:
@@ -338,20 +339,20 @@ def _start_standbys(members: Members, services: Mapping[str, Service], stopped: 
         members.runtime.start(services[name])
     with suppress(DeadlineExceeded):
         wait_until(
-            lambda: verifying.have_started(members, standbys),
+            lambda: have_started(members, standbys),
             deadline=_ANSWER_SECONDS,
             pause=0.05,
             waiting_for=f"{', '.join(standbys)} to answer",
         )
 
 
-def converge_passwords(members: Members, primary: BoundedConnection) -> None:
+def _converge_passwords(members: Members, primary: BoundedConnection) -> None:
     """Set changed passwords on the primary, and give them to every running node."""
-    own = members.secrets
+    secrets = members.secrets
     primary_setup.set_passwords(members, primary)
     members.runtime.refresh([node.name for node in members.spec.nodes])
     for standby in members.observe().standbys:
-        with connected(standby.endpoint, members.accounts.admin) as link:
-            if upstream := followed_by(replication.upstream(link), own.replication_user):
-                replication.follow(link, upstream, members.spec.node(standby.name).slot)
-    primary_setup.remember(members.project, own)
+        with connected(standby.endpoint, members.accounts.admin) as connection:
+            if upstream := followed_by(replication.upstream(connection), secrets.replication_user):
+                replication.follow(connection, upstream, members.spec.node(standby.name).slot)
+    primary_setup.remember(members.project, secrets)

@@ -37,9 +37,9 @@ class DiscardedWal:
 
 
 def collect(members: Members) -> str:
-    """Collect from all nodes. Returns the end of a sentence: "; " and what was kept where; "" if there was nothing.
+    """Collect from all nodes. Returns a message suffix: "; " and what was kept where; "" if there was nothing.
 
-    WAL that cannot be collected now stays beside the data; the next `up` or `rejoin` tries again.
+    WAL that cannot be collected stays next to the data directory; the next `up` or `rejoin` tries again.
     """
     summary = ""
     for node in members.spec.nodes:
@@ -55,7 +55,7 @@ def collect(members: Members) -> str:
 
 
 def collect_in_step(members: Members, progress: Progress) -> str:
-    """The same; shows the result as a step, if there was something."""
+    """Like `collect`, and show the result as a step if there was any WAL."""
     if summary := collect(members):
         with progress.step(summary.removeprefix("; ")):
             pass
@@ -90,7 +90,7 @@ def _summary(collected: tuple[Path, DiscardedWal]) -> str:
 
 
 def _collect_from(members: Members, node: str) -> list[tuple[Path, DiscardedWal]]:
-    """Copy each folder atomically, then remove it from beside the node's data."""
+    """Copy each folder atomically, then remove it from the node's volume."""
     home = _folder(members)
     partial = home / f".making-{node}"
     if partial.exists():
@@ -100,7 +100,7 @@ def _collect_from(members: Members, node: str) -> list[tuple[Path, DiscardedWal]
         names = members.data.collect(node, partial)
         for name in names:
             target = home / f"{node}-{name}"
-            if not target.exists():  # else the last attempt copied it, and ended before the removal
+            if not target.exists():  # else the last attempt copied it, and was interrupted before the removal
                 collected.append((target, _describe(partial / name, node, name)))
                 sync_folder(partial / name)
                 (partial / name).rename(target)

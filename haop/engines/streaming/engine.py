@@ -1,15 +1,14 @@
-"""PostgreSQL's own streaming replication: one primary, physical standbys through slots."""
+"""`StreamingEngine`: implements the engine protocols by delegating to the modules of this package."""
 
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
-from haop.engines import nodes as verifying
 from haop.engines.base import Note, Rejoining, ignored
+from haop.engines.nodes import await_replay
 from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, sync_standbys
-from haop.engines.streaming import members as shutdown
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.guard_actions import StreamingKeeper
-from haop.engines.streaming.members import Members
+from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
 from haop.errors import Refused
 from haop.model.finding import Finding
@@ -23,21 +22,19 @@ from haop.system.progress import Progress
 
 
 class StreamingEngine(Members):
-    """Fences and promotes by itself: its runtime owns every process, so it needs no quorum. See `Engine`."""
+    """An `Engine` that fences and promotes without a quorum, because its runtime controls every process."""
 
     def check(self, services: Mapping[str, Service]) -> None:
-        """It can make every change."""
+        """This engine can apply every change."""
 
     def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:
-        """None."""
         return ()
 
     def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        """Nothing: the project's own lock is enough."""
+        """No lock: the project's local lock is enough on one machine."""
         return nullcontext()
 
     def pause(self, *, on: bool) -> None:
-        """Refuse: the guard fails over."""
         raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
 
     def rearrangement(self) -> None:
@@ -47,12 +44,11 @@ class StreamingEngine(Members):
         pass
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
-        """Start, clone, rejoin, set up, verify."""
         return str(converge.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
 
     def stop(self, node: str) -> None:
         """Shut down cleanly. A failing `archive_command` does not block it."""
-        shutdown.stop_cleanly(self, node)
+        stop_cleanly(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Settings that take effect when a server starts. A server lists them only after it has reloaded its files."""
@@ -68,7 +64,7 @@ class StreamingEngine(Members):
         outdated: Collection[str] = (),
         note: Note = ignored,
     ) -> None:
-        """In an order in which no standby ever has a lower setting than its primary."""
+        """Restart in an order in which no standby ever has a lower setting than its primary."""
         waiting = self.pending(outdated)
         if rolling:
             restart.rolling(self, progress, waiting, nodes, note)
@@ -79,11 +75,11 @@ class StreamingEngine(Members):
                 restart.in_place(self, node, progress, note)
 
     def switchover(self, to: str | None) -> Switchover:
-        """To `to`, or to the standby that has replayed the most WAL."""
+        """Switch over to `to`, or to the standby that has replayed the most WAL."""
         return Switchover(self, to)
 
     def failover(self, to: str | None, *, accept_loss: bool = False) -> Failover:
-        """To `to`, or to the most advanced standby."""
+        """Fail over to `to`, or to the most advanced standby."""
         return Failover(self, to, PromotionPolicy.of(self, accept_loss=accept_loss))
 
     def rejoin(self, node: str) -> "Rejoin":
@@ -95,7 +91,7 @@ class StreamingEngine(Members):
         return Rebuild(self, node)
 
     def begin_again(self, node: str, primary: str) -> None:
-        """The other nodes start only as clones. If haop is killed meanwhile, `haop up` completes it."""
+        """Mark all other nodes for a rebuild. If haop is killed meanwhile, `haop up` completes the restore."""
         for other in (each.name for each in self.spec.nodes if each.name != node):
             if self.runtime.state(other).state is not State.ABSENT:
                 self.data.fence(other)
@@ -111,39 +107,33 @@ class StreamingEngine(Members):
 
     @property
     def keeper(self) -> StreamingKeeper:
-        """A new one each time: it remembers how long each standby has been streaming."""
+        """A new object on each access; the caller keeps it, because it tracks how long each standby has streamed."""
         return StreamingKeeper(self)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
-        """Query each standby, or each whose replay is neither paused nor delayed."""
         status = self.observe()
-        verifying.await_replay(self, position, status.standbys if held else status.replaying)
+        await_replay(self, position, status.standbys if held else status.replaying)
 
     def save_discarded_wal(self) -> str:
-        """Into `.haop/salvage/`."""
+        """Save the WAL in `.haop/salvage/`."""
         return discarded_wal.collect(self).removeprefix("; ")
 
     def follow(self, progress: Progress) -> None:
-        """See `Replaceable`."""
         move.follow(self, progress)
 
     def retire(self, progress: Progress) -> Lsn:
-        """See `Replaceable`."""
         return move.retire(self, progress)
 
     def seal(self) -> None:
-        """Its nodes are fenced already."""
+        """Nothing to do: `retire` has fenced the nodes."""
 
     def unsealable(self) -> str | None:
-        """See `seal`."""
         return None
 
     def await_last(self, last: Lsn) -> None:
-        """See `Replaceable`."""
         move.await_last(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
-        """See `Replaceable`."""
         move.take_over(self, last, progress)
 
 
@@ -176,14 +166,14 @@ class Rebuild:
 
     @property
     def plan(self) -> str:
-        """What will be cloned, and what discarded."""
+        """A sentence that names the clone's source and the discarded data."""
         return rejoin.plan_rebuild(self._members, self._members.observe(), self._node)
 
     def run(self, progress: Progress, note: Note) -> str:
         """Rebuild. Returns what the node script decided."""
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.
-        with guard_hold.hold(self._members.project, "rebuild"), progress.step(title) as say:
-            rejoin.Rebuild(self._members, self._node).run(note, say)
+        with guard_hold.hold(self._members.project, "rebuild"), progress.step(title) as report:
+            rejoin.Rebuild(self._members, self._node).run(note, report)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

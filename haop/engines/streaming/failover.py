@@ -31,18 +31,18 @@ class PromotionPolicy:
 
     salvage: bool = True  # first replay the dead primary's WAL that the standby lacks
     unconfirmed: frozenset[str] = frozenset()  # standbys that may lack acknowledged writes
-    archived: bool = False  # the archive lacks none: commits have waited for it
+    archived: bool = False  # the archive has every acknowledged write, because commits waited for it
     last_primaries: frozenset[str] = frozenset()  # the last primary; two if the last promotion may have failed
     accept_loss: bool = False  # the operator's decision: promote even if acknowledged writes may be lost
 
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
-        """From `haop.toml` and the records."""
-        behind = unconfirmed_standbys.names(members.project)
+        """The policy according to `haop.toml` and the guard's state files."""
+        unconfirmed = unconfirmed_standbys.names(members.project)
         return cls(
             salvage=members.spec.guard.salvage,
-            unconfirmed=behind - {ARCHIVE},
-            archived=members.spec.zero_loss and ARCHIVE not in behind,
+            unconfirmed=unconfirmed - {ARCHIVE},
+            archived=members.spec.zero_loss and ARCHIVE not in unconfirmed,
             last_primaries=members.promotions.last_primaries,
             accept_loss=accept_loss,
         )
@@ -65,8 +65,8 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
     fence = tuple(name for name in _unfenced(status) if members.role_of_data(name) is not Role.STANDBY)
     fence += tuple(node.name for node in status.fence_broken)
     if policy.accept_loss or (policy.salvage and (fence or _fenced_primaries(members, status) or policy.archived)):
-        free = policy.salvage and to is None
-        return Promotion(chosen, fence, ready_sooner=ready_sooner(status, chosen) if free else None)
+        may_choose = policy.salvage and to is None
+        return Promotion(chosen, fence, ready_sooner=ready_sooner(status, chosen) if may_choose else None)
     if unreachable := _unreachable_standbys(members, status, to):
         raise Refused(
             f"{chosen} may lack acknowledged writes: no answer from {', '.join(unreachable)}",
@@ -92,7 +92,6 @@ class Failover:
 
     @property
     def plan(self) -> Promotion:
-        """See `plan`."""
         return plan(self._members, self._members.observe(self._silent), self._to, self._policy)
 
     def run(self, progress: Progress, note: Note) -> Promotion:
@@ -100,7 +99,7 @@ class Failover:
 
         Args:
             progress: unused.
-            note: called with "fenced", "salvaged" if WAL was, "promoting", "promoted", "follows ...".
+            note: called with "fenced", "salvaged" (if WAL was salvaged), "promoting", "promoted", "follows ...".
 
         Raises:
             HaopError: no standby was promoted; the message says whether the primary is fenced.
@@ -120,7 +119,7 @@ class Failover:
             with self._members.connected(planned.node) as standby:
                 for name, fence in fencing.items():
                     promotions.await_certainty(members.data, name, fence, self._note)
-                # A primary that only haop could not reach went on until the fence: query again which standby is ahead.
+                # A primary that only haop could not reach kept writing until it was fenced: compare the standbys again.
                 status = members.observe(self._silent) if len(status.standbys) > 1 else status
                 best, ready = self._most_advanced(status) if len(status.standbys) > 1 else (planned.node, None)
                 if best == planned.node and not ready:
@@ -151,13 +150,13 @@ class Failover:
         with suppress(HaopError), self._members.connected(planned.node) as standby:  # else the best one is promoted
             salvaged = self._salvage(standby, status, planned)
         if not salvaged or max(each.reached for each in salvaged) < most_advanced.server.wal_end:
-            self._tidy(planned.node)
+            self._clean_up(planned.node)
             return None
         with self._members.connected(planned.node) as standby:
             return self._promote(standby, status, planned, salvaged)
 
     def _salvage(self, standby: BoundedConnection, status: ClusterStatus, planned: Promotion) -> tuple[Salvage, ...]:
-        """Salvage, unless the policy excludes it: from the archive what no disk has. If it fails, clean up at once."""
+        """Salvage if the policy allows it: from the dead primary's disk, then from the archive. Clean up on error."""
         if not self._policy.salvage:
             return ()
         members, name = self._members, planned.node
@@ -175,14 +174,14 @@ class Failover:
                     members.data.take_back(name)  # it may have a damaged file of the same name
                 found = (salvaged, self._salvage_archive(standby, members.archive, name, highest))
         except BaseException:
-            self._tidy(name)
+            self._clean_up(name)
             raise
         if any(each.bytes for each in found):
             self._note("salvaged", name)
         return found
 
     def _salvage_archive(self, standby: BoundedConnection, archive: ArchivedWal, name: str, highest: int) -> Salvage:
-        """From the archive, which has every acknowledged write if commits waited for it."""
+        """Salvage from the archive, which has every acknowledged write if commits waited for it."""
         at = replication.advance(standby)
         if self._policy.archived and archive.is_behind(at, highest):
             here = at.received
@@ -203,28 +202,28 @@ class Failover:
                 self._record_loss(done)
             self._members.promote(standby, status, planned.node, self._note)
         except BaseException:
-            self._tidy(planned.node)
+            self._clean_up(planned.node)
             raise
         for damaged in (each.node for each in salvaged if each.damaged and each.node and each.node != ARCHIVED):
             self._mark_damaged(damaged)
         self._members.repoint_standbys(status, planned.node, self._note)
-        self._tidy(planned.node)
+        self._clean_up(planned.node)
         return done
 
     def _record_loss(self, done: Promotion) -> None:
-        """Before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
+        """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
         with suppress(OSError):
             record(self._members.project, "promotion", "; ".join(done.told), outcome="begun", node=done.node)
 
     def _mark_damaged(self, name: str) -> None:
-        """Mark a node that cannot be rewound. If that fails now, its rejoin finds out."""
+        """Mark a node that cannot be rewound. If marking fails, the node's rejoin detects the damage."""
         try:
             self._members.data.fence(name, damaged=True)
         except (HaopError, OSError) as error:
             self._note(f"has damaged WAL, but cannot be marked for a rebuild: {error}", name)
 
-    def _tidy(self, name: str) -> None:
-        """If that fails now, the next failover, the guard or a rejoin cleans up."""
+    def _clean_up(self, name: str) -> None:
+        """Clean up after the promotion. If that fails, the next failover, the guard or a rejoin cleans up."""
         try:
             self._members.tidy_promotion(name)
         except (HaopError, OSError) as error:
@@ -315,16 +314,16 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
     standbys = status.standbys
     if not standbys:
         raise NoPrimary("no standby answers: there is nothing to promote", hint="see why: haop status")
-    best = max(standbys, key=lambda node: (*_advance(node), node.server.lsn))
+    best = max(standbys, key=lambda node: (*_wal_position(node), node.server.lsn))
     if to is None:
         _require_one_history(best, standbys)
         return best.name
     wanted = next((node for node in standbys if node.name == to), None)
     if wanted is None:
         raise Refused(f"{to} is not a standby that answers", hint="see why: haop status")
-    best = max((node for node in standbys if not share_timeline_number(node, wanted)), key=_advance)
-    if _advance(wanted) < _advance(best):
-        raise Refused(_loss(best, wanted), hint=f"haop failover --to {best.name}")
+    best = max((node for node in standbys if not share_timeline_number(node, wanted)), key=_wal_position)
+    if _wal_position(wanted) < _wal_position(best):
+        raise Refused(_loss_message(best, wanted), hint=f"haop failover --to {best.name}")
     return to
 
 
@@ -338,8 +337,8 @@ def _require_one_history(best: Reachable, standbys: tuple[Reachable, ...]) -> No
         )
 
 
-def _loss(best: Reachable, wanted: Reachable) -> str:
-    """What a promotion of `wanted` would lose."""
+def _loss_message(best: Reachable, wanted: Reachable) -> str:
+    """A message about the writes that a promotion of `wanted` would lose."""
     if best.server.timeline > wanted.server.timeline:
         timelines = f"{best.name} is on timeline {best.server.timeline}, {wanted.name} on {wanted.server.timeline}"
         return f"{timelines}: later writes would be lost"
@@ -347,7 +346,7 @@ def _loss(best: Reachable, wanted: Reachable) -> str:
 
 
 def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
-    """A standby that would be ready much sooner than the most advanced one, and lacks little of its WAL; None: no.
+    """A standby that would be ready much sooner than the most advanced one and lacks little of its WAL, or None.
 
     The most advanced standby may have much left to replay, because its replay was paused or delayed.
     """
@@ -364,5 +363,5 @@ def _lacks_little(node: Reachable, best: Reachable) -> bool:
     return is_same_timeline and missing_bytes <= MUCH_BYTES // 4
 
 
-def _advance(node: Reachable) -> tuple[int, int]:
+def _wal_position(node: Reachable) -> tuple[int, int]:
     return node.server.timeline, node.server.wal_end.position

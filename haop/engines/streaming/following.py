@@ -3,8 +3,7 @@
 from contextlib import suppress
 from pathlib import PurePosixPath
 
-from haop.engines.streaming import members as node_log
-from haop.engines.streaming.members import Members
+from haop.engines.streaming.members import Members, exit_message
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -15,13 +14,13 @@ from haop.postgres.settings import upstream_in
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
-_GONE_SECONDS = 8.0  # a busy server may not answer for some seconds
+_NO_PRIMARY_SECONDS = 8.0  # a busy server may not answer for some seconds
 
 _SETTINGS, _WAL = PurePosixPath("postgresql.auto.conf"), PurePosixPath("pg_wal")
 
 
 def restart_as_standby(members: Members, status: ClusterStatus, node: str) -> None:
-    """Start it as a standby.
+    """Start a node as a standby.
 
     A running server is stopped first if it must be rewound, or is stuck in recovery without the WAL that it needs.
     """
@@ -64,7 +63,7 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
         status, now = members.observe(), SYSTEM_CLOCK.monotonic()
         if status.primaries or status.refusing_primary or _primary_is_starting(members, status):
             primary_seen = now
-        elif now - primary_seen > _GONE_SECONDS:
+        elif now - primary_seen > _NO_PRIMARY_SECONDS:
             raise NoPrimary(f"no primary answers: {', '.join(sorted(names))} cannot stream", hint="haop status")
         return _all_stream(members, status, names)
 
@@ -98,7 +97,7 @@ def _all_stream(members: Members, status: ClusterStatus, names: frozenset[str]) 
 
 
 def _require_able_to_follow(members: Members, status: ClusterStatus, name: str) -> None:
-    """Raise if waiting does not help: the timelines diverged, or the WAL was removed."""
+    """Raise if waiting is pointless: the timelines diverged, or the WAL was removed."""
     node, slot = status.node(name), status.slot(members.spec.node(name).slot)
     if isinstance(node, Reachable) and (why := status.diverged(node)):
         raise HaopError(f"{name} cannot follow the primary: {why}", hint=f"make it a standby again: haop rejoin {name}")
@@ -107,15 +106,15 @@ def _require_able_to_follow(members: Members, status: ClusterStatus, name: str) 
 
 
 def _exit_message(members: Members, name: str) -> str:
-    """Why a node ended, and why the primary did if it is gone, too: a full disk ends both."""
+    """Why a node exited, and why the primary did if it is down too: a full disk stops both."""
     status = members.observe()
     others = (n.name for n in status.nodes if n.name != name and not n.service.fenced)
     gone = () if status.primaries else [other for other in others if members.role_on_disk(other) is Role.PRIMARY]
-    return node_log.exit_message(members.runtime, name, gone)
+    return exit_message(members.runtime, name, gone)
 
 
 def wal_removed(name: str) -> str:
-    """Why a standby whose slot is lost cannot follow."""
+    """The message for a standby whose slot is lost."""
     return f"the primary no longer has the WAL that {name} needs"
 
 
@@ -175,11 +174,11 @@ def is_stuck(members: Members, status: ClusterStatus, name: str) -> bool:
 
 
 def should_follow(node: NodeStatus) -> bool:
-    """Whether it is running, and not fenced."""
+    """Whether the node is running and not fenced."""
     return node.service.state is State.RUNNING and not node.service.fenced
 
 
 def name_at(members: Members, address: Endpoint) -> str:
-    """The node with that address among the nodes; the address itself if it is of none of them."""
+    """The name of the node with that peer address; `host:port` if no node has it."""
     addresses = members.places().items()
     return next((name for name, each in addresses if each == address), f"{address.host}:{address.port}")

@@ -1,4 +1,4 @@
-"""The acts of the guard on a streaming cluster."""
+"""The guard's operations on a streaming cluster."""
 
 import time
 from collections.abc import Mapping
@@ -23,19 +23,19 @@ from haop.system.progress import UNSEEN
 
 
 class StreamingKeeper:
-    """See `Keeper`."""
+    """Implements `Keeper`."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
         self._sync_standbys = SyncStandbys(members)
 
     def reserve(self) -> None:
-        """For the record of unconfirmed standbys, and for the name of the last primary."""
+        """Reserve space for the record of unconfirmed standbys, and for the name of the last primary."""
         unconfirmed_standbys.reserve(self._members.project)
         self._members.promotions.reserve()
 
     def stand_by(self, node: str, *, candidate: bool) -> None:
-        """On a busy machine a login takes a second. If there is no session, the failover logs in."""
+        """On a busy machine a login takes a second. Without a spare session, the failover opens a new one."""
         members, endpoint = self._members, self._members.runtime.endpoint(node)
         if not candidate:
             members.sessions.release(endpoint)
@@ -44,7 +44,7 @@ class StreamingKeeper:
             members.sessions.prepare(endpoint, members.accounts.admin, _warm_up)
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
-        """For a standby that does not answer, also its upstream, and whether that has lost WAL that it needs."""
+        """For a standby that does not answer, also read its upstream and whether that has lost WAL that it needs."""
         members, role = self._members, self._members.role_on_disk(node)
         follows = following.from_files(members, node) if silent and role is not Role.PRIMARY else None
         lacks = (
@@ -69,7 +69,7 @@ class StreamingKeeper:
         return done
 
     def reinstate(self) -> tuple[str, ...]:
-        """The only fenced node with a primary's data, or the one that an interrupted haop command was changing."""
+        """Reinstate the only fenced node with a primary's data, or the one that an interrupted command was changing."""
         members = self._members
         names = [node.name for node in members.spec.nodes]
         roles = {name: members.role_on_disk(name) for name in names}
@@ -85,11 +85,11 @@ class StreamingKeeper:
         return fenced
 
     def bring_back(self, node: str) -> str | None:
-        """Replaces its data by a clone only if `haop.toml` allows it."""
+        """Replaces the node's data by a clone only if `haop.toml` allows it."""
         return start_rejoin(self._members, node, rebuild=self._members.spec.guard.rebuild)
 
     def settle_in(self, node: str, since: datetime) -> str:
-        """Its slots would retain WAL for ever."""
+        """The slots of a former primary would retain WAL for ever."""
         self._members.drop_slots_of_standby(node)
         return self._members.last_decision(node, since) + discarded_wal.collect(self._members)
 
@@ -99,19 +99,18 @@ class StreamingKeeper:
         with members.sessions.kept():
             members.tidy_promotion(primary)
             members.promotions.settle(primary)
-            with members.connected(primary) as link:
-                replication.ensure_slots(link, [node.slot for node in members.spec.nodes if node.name != primary])
+            with members.connected(primary) as connection:
+                replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
             recovery.repoint_standbys(members)
         return discarded_wal.collect(members).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
-        """See `SyncStandbys`."""
         return self._sync_standbys.reconcile(
             self._members.observe(silent), time.monotonic(), unconfirmed_seconds=unconfirmed_seconds
         )
 
     def system(self, node: str) -> str:
-        """From its control file."""
+        """Read from the node's control file."""
         try:
             return control.parse(self._members.data.read(node, control.PATH) or b"").system
         except (HaopError, OSError):
@@ -119,7 +118,7 @@ class StreamingKeeper:
 
 
 def _warm_up(session: BoundedConnection) -> None:
-    """Ask what a failover will ask."""
+    """Run the queries of a failover once, so that the session's caches are warm."""
     if observe.ask(session).role is Role.STANDBY:
         replication.advance(session)
 

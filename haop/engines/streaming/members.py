@@ -1,4 +1,7 @@
-"""The nodes of a streaming cluster, and the steps that all changes of roles have in common."""
+"""The nodes of a streaming cluster, and the steps that all role changes share.
+
+Also the service definition of a node, the reading of its log, and its clean shutdown.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -38,8 +41,8 @@ from haop.system.waiting import wait_until
 
 _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_VERSION")
 _PROMOTION_SECONDS = 60.0
-# A promotion is done by then, unless a session blocks it; looking for one takes the processor from the server.
-_USUAL_SECONDS = 0.15
+# A promotion takes less unless a session blocks it; searching for such sessions earlier would take CPU from the server.
+_USUAL_PROMOTION_SECONDS = 0.15
 
 # To change the volume's owner, and to switch to the user postgres.
 _CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
@@ -55,7 +58,7 @@ _ARCHIVE_SECONDS = 5.0
 
 
 class Members(Nodes):
-    """The nodes of a streaming cluster, and the steps that all changes of roles have in common."""
+    """The nodes of a streaming cluster, with access to their data directories and the record of promotions."""
 
     def __init__(self, project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> None:
         super().__init__(project, secrets, runtime, accounts)
@@ -115,7 +118,7 @@ class Members(Nodes):
         return None if self.runtime.state(name).state is State.ABSENT else self.role_of_data(name)
 
     def role_of_data(self, name: str) -> Role | None:
-        """The same for a node that is not absent."""
+        """Like `role_on_disk`, for a node that is known not to be absent."""
         if self.data.holds(name, _STANDBY_SIGNAL):
             return Role.STANDBY
         if not self.data.holds(name, _VERSION):
@@ -150,9 +153,8 @@ class Members(Nodes):
         """
         promotions.require(self.data, self.spec, name)
         highest = self.promotions.highest_timeline(status)
-        archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(
-            self.project
-        )  # the promise holds until now
+        # Whether every acknowledged write so far is in the archive.
+        archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(self.project)
         unconfirmed_standbys.promoting(self.project, name, archived=archived)
         self.promotions.begin(name, highest + 1)
         note("promoting", name)
@@ -167,7 +169,7 @@ class Members(Nodes):
             self._end_recovery(connection, name, note)
         note("promoted", name)
         self.promotions.settle(name)
-        with suppress(HaopError):  # until it has confirmed something of this primary
+        with suppress(HaopError):  # unconfirmed until the archive has confirmed WAL of this primary
             unconfirmed_standbys.add(self.project, [ARCHIVE] if archived else [])
         try:
             with self.connected(name) as another:
@@ -175,7 +177,7 @@ class Members(Nodes):
                 replication.ensure_slots(another, [n.slot for n in self.spec.nodes if n.name != name])
         except HaopError as error:
             if name not in {node.name for node in self.observe().primaries}:
-                raise  # the new primary has ended
+                raise  # the new primary has exited
             note(f"slots not created: {error.message}", name)  # the promotion is done; they are created later
 
     def repoint_standbys(self, status: ClusterStatus, primary: str, note: Note) -> None:
@@ -196,13 +198,13 @@ class Members(Nodes):
                     note(f"does not follow {primary} yet: {error}", standby.name)
 
     def _end_recovery(self, connection: BoundedConnection, name: str, note: Note) -> None:
-        """Promote, and wait until all WAL is replayed; end the sessions that block replay."""
-        patient_until = SYSTEM_CLOCK.monotonic() + _USUAL_SECONDS
+        """Promote, and wait until all WAL is replayed; terminate the sessions that block replay."""
+        grace_until = SYSTEM_CLOCK.monotonic() + _USUAL_PROMOTION_SECONDS
 
-        def ended() -> bool:
+        def is_done() -> bool:
             if not replication.in_recovery(connection):
                 return True
-            if SYSTEM_CLOCK.monotonic() < patient_until:
+            if SYSTEM_CLOCK.monotonic() < grace_until:
                 replication.wake(connection)
             elif replication.release(connection):
                 note("ended sessions that blocked replay", name)
@@ -210,7 +212,7 @@ class Members(Nodes):
 
         replication.promote(connection)
         wait_until(
-            ended,
+            is_done,
             deadline=_PROMOTION_SECONDS,
             pause=0.004,
             waiting_for=f"{name} to end recovery",
@@ -230,11 +232,9 @@ class Members(Nodes):
             self.runtime.start(self.services()[standby])
 
     def last_decision(self, name: str, since: datetime | None = None) -> str:
-        """See `node_log.last_decision`."""
         return last_decision(self.runtime, name, since)
 
     def exit_reason(self, name: str) -> str:
-        """See `node_log.exit_reason`."""
         return exit_reason(self.runtime, name)
 
     def primary_for(self, status: ClusterStatus, node: str) -> str:
@@ -251,7 +251,7 @@ class Members(Nodes):
         raise Refused(f"{node} is the primary", hint="to make it a standby: haop switchover")
 
     def needs_rewind(self, status: ClusterStatus, name: str) -> bool:
-        """Whether it is a former primary or a running standby that diverged. The node script decides for the others."""
+        """Whether the node is a former primary or a running, diverged standby. The node script decides for others."""
         node = status.node(name)
         if node.service.state is State.ABSENT:
             return False
@@ -276,8 +276,8 @@ class Members(Nodes):
 def service(
     spec: ClusterSpec,
     node: NodeSpec,
-    own: Secrets,
-    places: Mapping[str, Endpoint],
+    passwords: Secrets,
+    peers: Mapping[str, Endpoint],
     tls: Path | None,
     *,
     unattended: bool,
@@ -287,8 +287,8 @@ def service(
     Args:
         spec: of the cluster.
         node: from `haop.toml`.
-        own: the passwords of `.env`.
-        places: the address of each node for the other nodes.
+        passwords: the passwords of `.env`.
+        peers: the address of each node for the other nodes.
         tls: the folder of the cluster's certificate authority; None if the servers have no TLS.
         unattended: whether a new cluster may start without haop; then the node script creates the roles.
     """
@@ -299,18 +299,18 @@ def service(
         script="node.sh",
         environment={
             "HAOP_NODE": node.name,
-            "HAOP_REPLICATION_USER": own.replication_user,
-            "HAOP_REWIND_USER": own.rewind_user,
-            "HAOP_MONITOR_USER": own.monitor_user,
+            "HAOP_REPLICATION_USER": passwords.replication_user,
+            "HAOP_REWIND_USER": passwords.rewind_user,
+            "HAOP_MONITOR_USER": passwords.monitor_user,
         },
-        secrets=_secrets(spec, node, own, places, tls, unattended=unattended),
+        secrets=_secrets(spec, node, passwords, peers, tls, unattended=unattended),
         port=node.port,
         listens_on=_PORT,
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
         folders={f"../{scripts}": "/docker-entrypoint-initdb.d"} if (scripts := spec.compose.init_scripts) else {},
         capabilities=_CAPABILITIES,
         health=HealthCheck(script="health.sh", start_period="1h"),  # a large database takes long to clone
-        stop_signal="SIGINT",  # fast shutdown: ends the sessions and writes a checkpoint
+        stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint
         stop_grace="2m",  # a large checkpoint takes long; a server that is killed needs crash recovery
     )
 
@@ -318,23 +318,23 @@ def service(
 def _secrets(
     spec: ClusterSpec,
     node: NodeSpec,
-    own: Secrets,
-    places: Mapping[str, Endpoint],
+    passwords: Secrets,
+    peers: Mapping[str, Endpoint],
     tls: Path | None,
     *,
     unattended: bool,
 ) -> Mapping[PurePosixPath, str]:
     accounts = {
-        own.monitor_user: own.monitor_password,
-        own.replication_user: own.replication_password,
-        own.rewind_user: own.rewind_password,
+        passwords.monitor_user: passwords.monitor_password,
+        passwords.replication_user: passwords.replication_password,
+        passwords.rewind_user: passwords.rewind_password,
     }
     lines = [
-        authentication.line(place, user, password) for place in places.values() for user, password in accounts.items()
+        authentication.line(peer, user, password) for peer in peers.values() for user, password in accounts.items()
     ]
-    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": own.postgres_password + "\n"}
+    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.postgres_password + "\n"}
     if unattended:
-        secrets["owner_password"] = own.database_password + "\n"
+        secrets["owner_password"] = passwords.database_password + "\n"
     if tls:
         from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
@@ -347,14 +347,14 @@ def _secrets(
 
 
 def last_decision(runtime: Runtime, name: str, since: datetime | None = None) -> str:
-    """What the node script decided when it last started a node, if that was after `since`."""
+    """The node script's decision at the node's last start, if that start was after `since`."""
     lines = takewhile(lambda line: since is None or line.at >= since, runtime.logs([name], newest_first=True))
     decisions = (line.message for line in lines if line.is_decision)
     return next(decisions, f"{_SCRIPT}follows the primary; no restart was needed").removeprefix(_SCRIPT)
 
 
 def exit_reason(runtime: Runtime, name: str) -> str:
-    """Why a node ended: out of memory, as the runtime knows, or the last error in its log since it started."""
+    """Why a node exited: out of memory according to the runtime, or the last error in its log since it started."""
     if runtime.state(name).problem is Problem.OUT_OF_MEMORY:
         return Problem.OUT_OF_MEMORY
     lines = [*_since_start(runtime, name)]
@@ -380,7 +380,7 @@ def _since_start(runtime: Runtime, name: str) -> Iterator[LogLine]:
 
 
 def exit_message(runtime: Runtime, name: str, primaries: Iterable[str]) -> str:
-    """Why a node ended, and why each of these primaries ended too."""
+    """Why a node exited, and why each of these primaries exited too."""
     others = (f"; the primary {other} ended too: {exit_reason(runtime, other)}" for other in primaries)
     return f"{name} ended: {exit_reason(runtime, name)}{''.join(others)}"
 
@@ -390,7 +390,7 @@ def _always(_checkpoint: Lsn) -> bool:
 
 
 def stop_cleanly(members: Members, name: str, *, seconds: int = STOP_SECONDS) -> bool:
-    """Stop a node; see `stopped`."""
+    """Stop a node as `stopped` does. Returns whether it was killed."""
     with stopped(members, name, seconds=seconds) as killed:
         return killed
 
@@ -409,9 +409,9 @@ def stopped(
     Args:
         members: of the cluster.
         name: of the node.
-        seconds: the time for its shutdown.
+        seconds: the timeout of the shutdown.
         may_kill: called with the position of the shutdown checkpoint; whether the server may be killed now.
-        is_dead: whether it has ended for certain, although its runtime may not know yet: that need not be waited for.
+        is_dead: whether the server has certainly exited; then the runtime's slower confirmation is not awaited.
 
     Yields:
         Whether it was killed: WAL files on its disk may not be archived yet. The runtime has completed the stop when
@@ -426,7 +426,7 @@ def stopped(
     with ThreadPoolExecutor(max_workers=1, thread_name_prefix="stop") as pool:
         stopping = pool.submit(members.runtime.stop, name, seconds=seconds)
 
-        def ended() -> bool:
+        def is_done() -> bool:
             nonlocal final_since, dead
             dead = is_dead()
             if dead or stopping.done():
@@ -435,7 +435,7 @@ def stopped(
                 final_since = SYSTEM_CLOCK.monotonic()
             return final_since is not None and SYSTEM_CLOCK.monotonic() - final_since > _ARCHIVE_SECONDS
 
-        wait_until(ended, deadline=seconds + 30, pause=0.01, waiting_for=f"{name} to stop")
+        wait_until(is_done, deadline=seconds + 30, pause=0.01, waiting_for=f"{name} to stop")
         killed = not dead and not stopping.done()
         if killed:
             members.runtime.kill(name)

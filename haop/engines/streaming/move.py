@@ -1,8 +1,7 @@
-"""A streaming cluster that gives its place to another cluster, or takes it back."""
+"""`haop move` on a streaming cluster: retire it for another cluster, or take over from that cluster again."""
 
 from haop.engines.base import ignored
-from haop.engines.streaming import members as shutdown
-from haop.engines.streaming.members import Members
+from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -26,8 +25,8 @@ def retire(members: Members, progress: Progress) -> Lsn:
     if not (primary := observed.primary):
         raise HaopError("there is no primary to stop", hint="haop status")
     with progress.step(f"stop and fence {primary.name}"):
-        shutdown.stop_cleanly(members, primary.name)
-        last = shutdown.shutdown_checkpoint(members, primary.name)
+        stop_cleanly(members, primary.name)
+        last = shutdown_checkpoint(members, primary.name)
         for node in (primary, *(node for node in observed.nodes if node is not primary)):
             members.data.fence(node.name)
     if last is None:
@@ -36,7 +35,7 @@ def retire(members: Members, progress: Progress) -> Lsn:
 
 
 def follow(members: Members, progress: Progress) -> None:
-    """Make the former primary a standby of another cluster's primary, which was once its own successor.
+    """Make the former primary a standby of the cluster that replaced it.
 
     The node script finds that server among the addresses of its peers, and rewinds the data if that is necessary.
     """
@@ -62,16 +61,16 @@ def _start(members: Members, name: str, progress: Progress) -> None:
 
 
 def await_last(members: Members, last: Lsn) -> None:
-    """Wait until the standby has received that record.
+    """Wait until the standby has received the WAL record at `last`.
 
     Raises:
         HaopError: no node follows the other cluster, or the record does not arrive.
     """
-    if not (name := _copy(members)):
+    if not (name := _running_standby(members)):
         raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
-    with connected(members.runtime.endpoint(name), members.accounts.admin) as link:
+    with connected(members.runtime.endpoint(name), members.accounts.admin) as connection:
         wait_until(
-            lambda: replication.received(link, last),
+            lambda: replication.received(connection, last),
             deadline=_LAST_BYTES_SECONDS,
             pause=0.01,
             waiting_for=f"{name} to receive the end of the WAL at {last}",
@@ -79,13 +78,13 @@ def await_last(members: Members, last: Lsn) -> None:
 
 
 def take_over(members: Members, last: Lsn, progress: Progress) -> None:
-    """Promote the standby; start it before, if necessary."""
+    """Promote the standby; start it first if necessary."""
     if members.observe().primary:
         return
-    if not _copy(members):
+    if not _running_standby(members):
         _start(members, _former_primary(members), progress)
         wait_until(
-            lambda: _copy(members) or members.observe().primary,
+            lambda: _running_standby(members) or members.observe().primary,
             deadline=_FOLLOW_SECONDS,
             pause=0.2,
             waiting_for="a node to start",
@@ -94,25 +93,25 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
         if members.observe().primary:
             return  # it had not followed the other cluster yet
     await_last(members, last)
-    name = _copy(members)
+    name = _running_standby(members)
     assert name, "it has just answered"
     with (
         progress.step(f"promote {name}"),
-        connected(members.runtime.endpoint(name), members.accounts.admin) as link,
+        connected(members.runtime.endpoint(name), members.accounts.admin) as connection,
     ):
-        members.promote(link, members.observe(), name, ignored)
+        members.promote(connection, members.observe(), name, ignored)
 
 
-def _copy(members: Members) -> str | None:
-    """The standby of the other cluster, if it runs."""
+def _running_standby(members: Members) -> str | None:
+    """The node that is running as a standby of the other cluster, if any."""
     return next((node.name for node in members.observe().standbys), None)
 
 
 def _former_primary(members: Members) -> str:
-    """The node that was the primary last: its data are the newest. Or the standby that an earlier call made of it.
+    """The last primary, which has the newest data; or the standby that an earlier call made of it.
 
     Raises:
-        HaopError: there is none.
+        HaopError: no node has such data.
     """
     names = [node.name for node in members.spec.nodes]
     primaries = [name for name in names if members.role_on_disk(name) is Role.PRIMARY]

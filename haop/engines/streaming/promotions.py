@@ -28,7 +28,7 @@ _LOG = logging.getLogger(__name__)
 _WAL = PurePosixPath("pg_wal")
 _WITHDRAWN = "withdrawn"
 
-_LOOK_SECONDS = 0.01  # between two looks at a node that is being fenced
+_PROBE_SECONDS = 0.01  # between two probes of a node that is being fenced
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,28 +127,28 @@ class Promotions:
 
 
 def await_certainty(data: Data, name: str, fence: Future[None], note: Note) -> None:
-    """Wait until a node can accept no write any more. Its runtime may complete the fence later.
+    """Wait until a node can no longer accept writes. Its runtime may complete the fence later.
 
     Args:
         data: of the nodes.
         name: of the node.
-        fence: its fence, which has begun.
-        note: gets "fenced", and what went wrong later.
+        fence: the fence operation in progress.
+        note: called with "fenced", and with any later error.
 
     Raises:
         HaopError: the node is not fenced: promote no standby.
     """
 
-    def tell(fence: Future[None]) -> None:
+    def report_error(fence: Future[None]) -> None:
         if error := fence.exception():
             note(f"is fenced, but its container could not be changed: {error}", name)
 
     while not fence.done():
-        with suppress(HaopError):  # the fence itself will meet the same problem
+        with suppress(HaopError):  # the fence operation will raise the same error
             if data.fence_dead(name):
-                fence.add_done_callback(tell)
+                fence.add_done_callback(report_error)
                 break
-        wait([fence], timeout=_LOOK_SECONDS)
+        wait([fence], timeout=_PROBE_SECONDS)
     else:
         fence.result()
     note("fenced", name)
@@ -158,7 +158,7 @@ def require(data: Data, spec: ClusterSpec, candidate: str) -> None:
     """Kill every server that runs on the data of a fenced node.
 
     Raises:
-        HaopError: there was one: it may have accepted writes, so the candidate must not be promoted now.
+        HaopError: such a server was running: it may have accepted writes, so the candidate must not be promoted.
     """
     for node in spec.nodes:
         if node.name != candidate and (server := data.enforce(node.name)):

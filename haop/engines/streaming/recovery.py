@@ -52,8 +52,8 @@ def repoint_standbys(members: Members) -> None:
     """Repoint standbys that still follow a former primary, and clean up after promotions that failed."""
     status = members.observe()
     if primary := status.primary:
-        with connected(primary.endpoint, members.accounts.admin) as link:
-            replication.fill_histories(link)
+        with connected(primary.endpoint, members.accounts.admin) as connection:
+            replication.fill_histories(connection)
         for node in status.nodes:
             if not isinstance(node, Reachable):
                 following.follow_primary(members, status, node.name)
@@ -71,16 +71,16 @@ def _has_no_primary(members: Members) -> bool:
 
 
 def _undo_fault(members: Members, name: str) -> None:
-    """Reconnect and unpause the node, and wait until it answers or has ended."""
+    """Reconnect and unpause the node, and wait until it answers or has exited."""
 
-    def answered_or_ended() -> bool:
+    def answered_or_exited() -> bool:
         node = members.observe().node(name)
         return isinstance(node, Reachable) or node.service.state is not State.RUNNING
 
     members.runtime.reconnect(name)
     members.runtime.resume(name)
-    with suppress(DeadlineExceeded):  # it has another problem
-        wait_until(answered_or_ended, deadline=_ANSWER_SECONDS, pause=0.05, waiting_for=f"{name} to answer or to end")
+    with suppress(DeadlineExceeded):  # the node has another problem
+        wait_until(answered_or_exited, deadline=_ANSWER_SECONDS, pause=0.05, waiting_for=f"{name} to answer or to end")
 
 
 def reinstate(members: Members, name: str) -> None:
@@ -120,7 +120,7 @@ def accepts_writes(node: NodeStatus) -> bool:
 
 
 def settle(members: Members, former: str, promoting: str | None = None) -> str:
-    """Make the former primary primary again, or the node whose promotion was begun, if that was completed.
+    """Reinstate the former primary; or the node whose promotion was begun, if that promotion completed.
 
     Only the data of a stopped node are certain. So the node whose promotion was begun is fenced first: stopped before
     its promotion, it starts as a standby again.

@@ -18,7 +18,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = _FOLLOW_SECONDS = 300.0
-_ENDED = {State.STOPPED, State.ABSENT}
+_EXITED = {State.STOPPED, State.ABSENT}
 _REPORT_SECONDS = 1.0
 
 
@@ -63,15 +63,15 @@ def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining
 
 
 def _restart(members: Members, status: ClusterStatus, node: str) -> None:
-    """Start it as a standby. If it was starting already and then ends, start it once more, with a new fence marker.
+    """Start a node as a standby. If it was already starting and then exits, start it again with a new fence marker.
 
-    Docker may restart a node that refuses to start again and again: it is running for a moment each time.
+    Docker may restart a failing node in a loop: the node is running for a moment each time.
     """
     restart_as_standby(members, status, node)
     if members.data.rejoining(node) or members.runtime.state(node).state is not State.RUNNING:
         return
     status = wait_until(
-        lambda: _answered_or_ended(members, node),
+        lambda: _answered_or_exited(members, node),
         deadline=REJOIN_SECONDS,
         pause=0.05,
         waiting_for=f"{node} to answer or to end",
@@ -81,7 +81,7 @@ def _restart(members: Members, status: ClusterStatus, node: str) -> None:
         restart_as_standby(members, status, node)
 
 
-def _answered_or_ended(members: Members, node: str) -> ClusterStatus | None:
+def _answered_or_exited(members: Members, node: str) -> ClusterStatus | None:
     status = members.observe()
     current = status.node(node)
     return status if isinstance(current, Reachable) or current.service.state is not State.RUNNING else None
@@ -91,13 +91,13 @@ def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
     """The plan of a rebuild, in a sentence; changes nothing.
 
     Raises:
-        Refused: the node is the primary; or the primary has tablespaces, which cannot be cloned beside the old data.
+        Refused: the node is the primary; or the primary has tablespaces, which cannot be cloned next to the old data.
         NoPrimary: there is no primary to clone.
     """
     primary = members.primary_for(status, node)
     source = status.node(primary)
     tablespaces = (
-        [place.name for place in source.server.places if place.kind == "tablespace"]
+        [location.name for location in source.server.places if location.kind == "tablespace"]
         if isinstance(source, Reachable)
         else []
     )
@@ -115,19 +115,19 @@ def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
 
 
 class Rebuild:
-    """One rebuild. If it ends before the clone is complete, the node gets its old data and its fence marker back."""
+    """One rebuild. If it fails before the clone is complete, the node gets its old data and its fence marker back."""
 
     def __init__(self, members: Members, node: str) -> None:
         self._members = members
         self._runtime = members.runtime
         self._node = node
 
-    def run(self, note: Note, say: Callable[[str], None]) -> None:
+    def run(self, note: Note, report: Callable[[str], None]) -> None:
         """Clone, however long that takes, then wait until the node streams.
 
         Args:
             note: called with each event.
-            say: called with the progress of the clone, about once a second.
+            report: called with the progress of the clone, about once a second.
 
         Raises:
             Refused: the node is the primary.
@@ -145,7 +145,7 @@ class Rebuild:
             self._runtime.start(self._members.services()[self._node])
             note(f"clones {primary}", self._node)
             with guard_hold.release(self._members.project, "rebuild"):  # the clone may take hours
-                self._await_clone(primary, say)
+                self._await_clone(primary, report)
                 wait_until(
                     self._answers,
                     deadline=_ANSWER_SECONDS,
@@ -178,7 +178,7 @@ class Rebuild:
                 self._runtime.start(self._members.services()[self._node])
             raise
 
-    def _await_clone(self, primary: str, say: Callable[[str], None]) -> None:
+    def _await_clone(self, primary: str, report: Callable[[str], None]) -> None:
         reported_at = -math.inf
 
         def is_complete() -> bool:
@@ -186,24 +186,24 @@ class Rebuild:
             self._require_running()
             if (now := SYSTEM_CLOCK.monotonic()) > reported_at + _REPORT_SECONDS:
                 reported_at = now
-                self._report_progress(primary, say)
+                self._report_progress(primary, report)
             return not self._members.data.rebuilding(self._node)
 
         wait_until(is_complete, deadline=math.inf, pause=0.05, waiting_for=f"{self._node} to be cloned")
 
     def _answers(self) -> bool:
-        """Checked after the marker is gone: the node script also restores the old marker before it gives up."""
+        """Call after the marker is gone: the node script also restores the old marker before it exits with an error."""
         self._require_running()
         return isinstance(self._members.observe().node(self._node), Reachable)
 
     def _require_running(self) -> None:
-        if self._runtime.state(self._node).state in _ENDED:
+        if self._runtime.state(self._node).state in _EXITED:
             raise HaopError(
                 f"rebuild of {self._node} failed: {self._members.exit_reason(self._node)}",
                 hint=f"fix the cause, then run: haop rebuild {self._node}",
             )
 
-    def _report_progress(self, primary: str, say: Callable[[str], None]) -> None:
+    def _report_progress(self, primary: str, report: Callable[[str], None]) -> None:
         """Ignores a primary that does not answer: then the clone fails by itself."""
         with (
             suppress(ConnectionFailed),
@@ -211,4 +211,4 @@ class Rebuild:
         ):
             if backup := replication.base_backup(connection, self._node):
                 streamed, total = (f"{count / 2**20:.0f} MB" for count in backup)
-                say(f"{streamed} of about {total}")
+                report(f"{streamed} of about {total}")

@@ -2,11 +2,10 @@
 
 from collections.abc import Collection
 
-from haop.engines import nodes as verifying
 from haop.engines.base import REJOIN_SECONDS, Note, ignored
-from haop.engines.streaming import members as shutdown
+from haop.engines.nodes import verify_replay
 from haop.engines.streaming.following import await_streaming
-from haop.engines.streaming.members import Members
+from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
 from haop.errors import HaopError, Refused
 from haop.model import external_files
@@ -86,7 +85,7 @@ def rolling(members: Members, progress: Progress, waiting: Restarts, only: froze
         progress: reports each step.
         waiting: everything that needs a restart.
         only: the nodes to restart, with a switchover only if the primary is one of them; None: all.
-        note: hears of the switchover, and of a restart of the primary.
+        note: called with the events of the switchover, and of a restart of the primary.
     """
     nodes = frozenset(node.name for node in members.spec.nodes)
     if not waiting.primary_first(nodes):
@@ -96,7 +95,7 @@ def rolling(members: Members, progress: Progress, waiting: Restarts, only: froze
 
 
 def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str], note: Note) -> None:
-    """Delayed standbys come last: after a restart they may not stream for hours, but a switchover needs all to."""
+    """Restart delayed standbys last: they may then not stream for hours, and a switchover needs all to stream."""
     observed = members.observe()
     first = [node.name for node in observed.replaying or observed.standbys]
     for name in first:
@@ -111,7 +110,7 @@ def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str]
 
 
 def _lower(members: Members, progress: Progress, note: Note) -> None:
-    """Lower settings: a standby may have a lower value only after it has replayed that the primary has one.
+    """Apply lowered settings: a standby may have a lower value only after it has replayed the primary's change.
 
     A delayed standby is not restarted now.
     """
@@ -126,7 +125,7 @@ def _lower(members: Members, progress: Progress, note: Note) -> None:
 
 
 def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
-    verifying.verify_replay(members, await_streaming(members, standbys, REJOIN_SECONDS))
+    verify_replay(members, await_streaming(members, standbys, REJOIN_SECONDS))
 
 
 def _restart(members: Members, name: str, progress: Progress, note: Note = ignored) -> None:
@@ -163,12 +162,12 @@ def _accepts_writes(members: Members, name: str) -> bool:
 
 
 def _stop_and_start(members: Members, name: str, progress: Progress) -> None:
-    """Restart it with the current haop.toml."""
+    """Restart a node with the current haop.toml."""
     services = members.services()
     outdated = members.runtime.create(services, progress.step)
     if name in outdated:
         external_files.require_own_data(members.spec, members.observe(), {name})
-    shutdown.stop_cleanly(members, name)
+    stop_cleanly(members, name)
     if name in outdated:
         members.runtime.create(services, progress.step)
     members.runtime.start(services[name])

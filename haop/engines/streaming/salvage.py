@@ -25,12 +25,12 @@ _RECEIVING_SECONDS = 0.25
 # Replay is stuck after this time: no disk takes so long for one segment.
 _STUCK_SECONDS = 15.0
 # After this time without progress, check whether the WAL is damaged at that position.
-_STILL_SECONDS = 0.5
+_STALLED_SECONDS = 0.5
 _REPLAY_SECONDS = 3600.0
 
 
 class _UnreadableError(HaopError):
-    """The WAL of the dead primary cannot be used; `node` is where it is."""
+    """The WAL of the dead primary cannot be used; `node` is the node that has it."""
 
     def __init__(self, message: str, *, node: str | None) -> None:
         super().__init__(message)
@@ -69,7 +69,9 @@ def salvage_wal(
             borrowed = data.lend(node, [_WAL / name for name in files], standby)
             with replication.restoring_from(connection, borrowed):
                 result = _await_replay(connection, result, at.replayed, end, wal)
-                if not result.trouble:  # it has kept the files; its promotion would copy the last one twice more
+                if (
+                    not result.trouble
+                ):  # the standby has kept the files; its promotion would copy the last one twice more
                     replication.override(connection, "restore_command", "")
         if unreadable and not result.trouble:
             result = replace(result, end=None, trouble=f"another node may have been the last primary: {unreadable}")
@@ -98,22 +100,22 @@ def _await_receiver(connection: BoundedConnection, at: Advance, end: Lsn) -> Adv
 def _await_replay(connection: BoundedConnection, result: Salvage, reached: Lsn, end: Lsn, wal: Wal) -> Salvage:
     """Wait until the standby has replayed up to `end`, or is stuck, or the WAL turns out to be damaged.
 
-    Meanwhile, whatever pauses, delays or blocks replay is removed.
+    Meanwhile, paused replay is resumed, and any delay or blocking session is removed.
     """
     since, is_checked = SYSTEM_CLOCK.monotonic(), False
     damaged_at: Lsn | None = None
 
-    def is_over() -> bool:
+    def is_done() -> bool:
         nonlocal reached, since, is_checked, damaged_at
         replication.release(connection)
-        now, still_seconds = replication.advance(connection).replayed, SYSTEM_CLOCK.monotonic() - since
+        now, stalled_seconds = replication.advance(connection).replayed, SYSTEM_CLOCK.monotonic() - since
         if now > reached:
             reached, since, is_checked = now, SYSTEM_CLOCK.monotonic(), False
-        elif still_seconds > _STILL_SECONDS and now >= result.begin and not is_checked:
+        elif stalled_seconds > _STALLED_SECONDS and now >= result.begin and not is_checked:
             is_checked, damaged_at = True, None if wal.goes_on(now) else now
-        return reached >= end or damaged_at is not None or still_seconds > _STUCK_SECONDS
+        return reached >= end or damaged_at is not None or stalled_seconds > _STUCK_SECONDS
 
-    wait_until(is_over, deadline=_REPLAY_SECONDS, pause=0.005, waiting_for=f"{result.standby} to replay {end}")
+    wait_until(is_done, deadline=_REPLAY_SECONDS, pause=0.005, waiting_for=f"{result.standby} to replay {end}")
     if reached >= end:
         return replace(result, reached=end)
     why = f"the WAL is damaged at {damaged_at}" if damaged_at else f"replay made no progress in {_STUCK_SECONDS:g} s"

@@ -6,10 +6,9 @@ from functools import cached_property, partial
 
 from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
 from haop.engines.nodes import choose
-from haop.engines.streaming import members as shutdown
 from haop.engines.streaming import promotions, recovery, sync_standbys
 from haop.engines.streaming.following import await_streaming
-from haop.engines.streaming.members import Members
+from haop.engines.streaming.members import Members, shutdown_checkpoint, stopped
 from haop.engines.streaming.rejoin import rejoin
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
@@ -22,7 +21,7 @@ from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
-# The primary stops once the standby is this close behind: clients wait while the rest is replayed.
+# The primary stops once the standby lags by at most this much: clients wait while the rest is replayed.
 NEAR_BYTES = 16 * 2**20
 CATCH_UP_SECONDS = 60.0
 _STOP_SECONDS = 30
@@ -36,12 +35,11 @@ class Switchover:
         self._members = members
         self._runtime = members.runtime
         self._to = to
-        self._tell: Note = ignored
+        self._on_event: Note = ignored
         self._stopping = self._promoting = False
 
     @cached_property
     def plan(self) -> Switch:
-        """See `choose`."""
         return choose(self._members.observe(), self._to)
 
     def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
@@ -50,7 +48,7 @@ class Switchover:
         Raises:
             HaopError: the standby was not promoted; the message and the hint say which node is primary now.
         """
-        self._tell = note
+        self._on_event = note
         with self._members.sessions.kept(), audited(self._members.project, "switchover", node=self.plan.new) as outcome:
             outcome.detail = str(self.plan)
             return self._run(progress, note)
@@ -59,13 +57,13 @@ class Switchover:
         members, project = self._members, self._members.project
         with progress.step(f"checkpoint; {self.plan.new} catches up"):
             self.catch_up()
-        if not (within := intent.read(project)):  # a drill's record also says how to repair this
+        if not (outer_intent := intent.read(project)):  # a drill's record also says how to repair this
             intent.begin(project, "switchover", self.plan.old)
         with progress.step(f"stop {self.plan.old}, promote {self.plan.new}"):
             try:
                 self.hand_over()
             except BaseException:
-                if not within and members.observe().primary:
+                if not outer_intent and members.observe().primary:
                     intent.clear(project)
                 raise
         with progress.step(f"{self.plan.old} follows {self.plan.new}"):
@@ -74,7 +72,7 @@ class Switchover:
             standbys = frozenset(node.name for node in members.spec.nodes) - {self.plan.new}
             followed = await_streaming(members, standbys, REJOIN_SECONDS)
             sync_standbys.restore(members)
-        if not within:
+        if not outer_intent:
             intent.clear(project)
         return followed.held_standbys
 
@@ -104,19 +102,19 @@ class Switchover:
         """
         status, data, old = self._members.observe(), self._members.data, self.plan.old
         try:
-            with self._members.connected(self.plan.new) as standby, ExitStack() as until:
+            with self._members.connected(self.plan.new) as standby, ExitStack() as cleanup:
                 self._note("stopping", old)
                 self._stopping = True
-                stop = shutdown.stopped(
+                stop = stopped(
                     self._members,
                     old,
                     seconds=_STOP_SECONDS,
                     may_kill=partial(replication.received, standby),
                     is_dead=partial(data.fence_dead, old),
                 )
-                killed = until.enter_context(stop)
+                killed = cleanup.enter_context(stop)
                 self._note("killed: archiving did not end" if killed else "stopped", old)
-                fence = until.enter_context(ThreadPoolExecutor(1, "fence")).submit(data.fence, old)
+                fence = cleanup.enter_context(ThreadPoolExecutor(1, "fence")).submit(data.fence, old)
                 last = self._last_record()
                 wait_until(
                     lambda: replication.received(standby, last),
@@ -136,7 +134,7 @@ class Switchover:
 
     def _note(self, event: str, node: str) -> None:
         self._promoting = self._promoting or event == "promoting"
-        self._tell(event, node)
+        self._on_event(event, node)
 
     def _has_almost_caught_up(self) -> bool:
         status = self._members.observe()
@@ -153,7 +151,7 @@ class Switchover:
 
     def _last_record(self) -> Lsn:
         """The position of the shutdown checkpoint, the primary's last WAL record."""
-        if (last := shutdown.shutdown_checkpoint(self._members, self.plan.old)) is None:
+        if (last := shutdown_checkpoint(self._members, self.plan.old)) is None:
             raise HaopError(f"{self.plan.old} did not stop cleanly within {_STOP_SECONDS} s and was killed")
         return last
 
@@ -170,7 +168,7 @@ class Switchover:
 
     def _restore_primary(self) -> str:
         if self._runtime.state(self.plan.old).state is not State.STOPPED:
-            self._members.data.fence(self.plan.old)  # its shutdown is stuck: end it
+            self._members.data.fence(self.plan.old)  # its shutdown is stuck: kill it
         if self._promoting:
             return recovery.settle(self._members, self.plan.old, self.plan.new)
         recovery.reinstate(self._members, self.plan.old)

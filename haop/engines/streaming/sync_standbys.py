@@ -1,7 +1,7 @@
 """With durability sync: keep the synchronous standbys of the primary equal to the standbys that stream.
 
 With `backup.zero_loss`, commits also wait for the archive, which is treated like a standby. PostgreSQL can then wait
-for one certain standby only: if it is gone, another one takes its place at once.
+for only one specific standby: if that one is lost, another takes its place at once.
 
 With `sync_strict`, the last standby is never removed: commits wait until it, or another one, confirms.
 
@@ -59,20 +59,20 @@ class Primary(Protocol):
         """Make commits wait for these; see `quorum`. Takes effect soon after."""
 
     def sync_state(self) -> SyncState:
-        """The current state."""
+        """Query the WAL senders, then the flushed position."""
 
 
 class SyncStandbys:
-    """The synchronous standbys of one cluster. Remembers only since when each standby has been streaming, or gone."""
+    """The synchronous standbys of one cluster. Its only state is since when each has been streaming, or lost."""
 
     def __init__(
         self, members: Members, reach: Callable[[Endpoint, Login], AbstractContextManager[Primary]] | None = None
     ) -> None:
         self._project = members.project
         connect, login = reach or _connected, members.accounts.admin
-        self._reach: Callable[[Endpoint], AbstractContextManager[Primary]] = lambda endpoint: connect(endpoint, login)
+        self._connect: Callable[[Endpoint], AbstractContextManager[Primary]] = lambda endpoint: connect(endpoint, login)
         self._lsn: Lsn | None = None  # the primary's position at the previous call
-        self._names: frozenset[str] = frozenset()  # for whom commits wait
+        self._names: frozenset[str] = frozenset()  # the synchronous standbys
         self._reset(None)
 
     def reconcile(
@@ -117,12 +117,12 @@ class SyncStandbys:
                 self._streaming_since.pop(name, None)
         gone = {name for name, since in self._gone_since.items() if now - since >= degrade}
         steady_names = [name for name, since in self._streaming_since.items() if now - since >= steady]
-        back = {name for name in steady_names if self._has_caught_up(status, primary, name)}
+        recovered = {name for name in steady_names if self._has_caught_up(status, primary, name)}
         self._lsn = server.lsn
         current = _names_in(server.synchronous_standby_names) & {*others}
         set_by_haop = quorum(current) == server.synchronous_standby_names
         changes = self._record_removed(current if set_by_haop else set(), primary)
-        wanted = (current - gone) | back
+        wanted = (current - gone) | recovered
         if not set_by_haop and not wanted:
             wanted = {*others}  # replaces a value that was set by hand; at worst commits wait longer
         if self._project.spec.sync_strict and wanted <= {ARCHIVE}:
@@ -133,11 +133,11 @@ class SyncStandbys:
         return (*changes, *self._record_confirmed(primary, current))
 
     def complete(self, status: ClusterStatus, expected: Collection[str]) -> bool:
-        """Whether commits wait for all that stream, if they can, and these have every acknowledged write.
+        """Whether every streaming standby that can be synchronous is, and has every acknowledged write.
 
         Args:
             status: as observed for the last `reconcile`.
-            expected: who will stream soon.
+            expected: standbys that will stream soon.
         """
         primary = status.primary.name if status.primary else None
         streaming = {name for name in self._others(primary) if name in expected or _streams(status, name)}
@@ -145,13 +145,13 @@ class SyncStandbys:
         return wanted & streaming <= self._names - unconfirmed_standbys.names(self._project)
 
     def _others(self, primary: str | None) -> list[str]:
-        """For whom commits may wait."""
+        """The standbys, and the archive, that may become synchronous."""
         spec = self._project.spec
         standbys = [node.name for node in spec.nodes if node.name != primary]
         return [*(standbys if spec.durability is Durability.SYNC else []), *([ARCHIVE] if spec.zero_loss else [])]
 
     def _reset(self, primary: object) -> None:
-        """Start again: another server is primary, or the same one was restarted."""
+        """Reset the state: another server is primary, or the same one was restarted."""
         self._primary = primary
         self._lsn = None
         self._streaming_since: dict[str, float] = {}
@@ -160,25 +160,25 @@ class SyncStandbys:
         self._targets: dict[str, Lsn | None] = {}
 
     def _is_streaming(self, status: ClusterStatus, name: str) -> bool:
-        """Whether it streams. The primary's view is enough if the standby confirms, but haop cannot connect to it."""
+        """Whether a standby streams. The primary's view suffices if the standby confirms WAL but is unreachable."""
         sender = status.sender(name)
         if sender is None or sender.state != "streaming":
             return False
         return _streams(status, name) or _has_flushed(sender, self._lsn)
 
     def _has_caught_up(self, status: ClusterStatus, primary: Reachable, name: str) -> bool:
-        """Whether it has flushed the primary's WAL up to the previous call: commits will not wait long for it."""
+        """Whether a standby has flushed the primary's WAL up to the previous call, so commits will not wait long."""
         sender = status.sender(name)
         return _streams(status, name) and sender is not None and _has_flushed(sender, self._lsn or primary.server.lsn)
 
     def _record_removed(self, synchronous: set[str], primary: Reachable) -> tuple[str, ...]:
-        """Record those for whom commits no longer wait: by hand, or because `haop.toml` was changed."""
+        """Record standbys that are no longer synchronous after a manual change or a change of `haop.toml`."""
         known = {ARCHIVE, *(node.name for node in self._project.spec.nodes)} - {primary.name}
         unrecorded = sorted((unconfirmed_standbys.confirmed(self._project) & known) - synchronous)
         if not unrecorded:
             return ()
         unconfirmed_standbys.add(self._project, unrecorded)
-        names = " and ".join(map(_called, unrecorded))
+        names = " and ".join(map(_display_name, unrecorded))
         return (f"{primary.name} does not wait for {names}, which may lack writes from now on",)
 
     def _change(self, primary: Reachable, current: set[str], gone: set[str], degrade: float) -> Iterator[str]:
@@ -186,17 +186,17 @@ class SyncStandbys:
         wanted = self._names
         changed = current ^ wanted
         unconfirmed_standbys.add(self._project, changed)
-        with self._reach(primary.endpoint) as link:
-            link.set_synchronous(wanted)
+        with self._connect(primary.endpoint) as connection:
+            connection.set_synchronous(wanted)
         for name in changed:
             self._targets.pop(name, None)
         for name in sorted((current & gone) - wanted):
             alone = "" if wanted else f"; commits are on {primary.name} only"
-            silence = f"no confirmation from {_called(name)} for {degrade:g} s"
+            silence = f"no confirmation from {_display_name(name)} for {degrade:g} s"
             yield f"{silence}; {primary.name} no longer waits for it{alone}"
         for name in sorted(wanted - current):
             state = "is streaming" if name in self._streaming_since else "is not streaming"
-            yield f"{_called(name)} {state}; {primary.name} waits for it"
+            yield f"{_display_name(name)} {state}; {primary.name} waits for it"
 
     def _record_confirmed(self, primary: Reachable, current: set[str]) -> Iterator[str]:
         record = unconfirmed_standbys.read(self._project)
@@ -204,12 +204,12 @@ class SyncStandbys:
         unbounded = {name for name, each in record.items() if each.lsn is None} - current - {primary.name}
         if not waiting and not unbounded:
             return
-        with self._reach(primary.endpoint) as link:
-            state = link.sync_state()
+        with self._connect(primary.endpoint) as connection:
+            state = connection.sync_state()
         complete = [name for name in sorted(waiting) if self._has_all_writes(name, state)]
         if complete:
             unconfirmed_standbys.remove(self._project, complete)
-            yield f"synchronous, with all acknowledged writes: {', '.join(map(_called, complete))}"
+            yield f"synchronous, with all acknowledged writes: {', '.join(map(_display_name, complete))}"
         still_synchronous = {s.application_name for s in state.senders if s.sync_state != "async"}
         if removed := unbounded - still_synchronous:
             unconfirmed_standbys.bound(self._project, removed, primary.server.timeline, state.lsn)
@@ -237,8 +237,8 @@ class SyncStandbys:
 def restore(members: Members) -> None:
     """At the end of an operation, make all streaming standbys synchronous, or those that `haop.toml` wants.
 
-    None is removed: if all are gone, commits wait, as promised. Who does not confirm in time stays recorded as
-    unconfirmed.
+    No standby is removed: if all are lost, commits wait, as configured. A standby that does not confirm in time stays
+    recorded as unconfirmed.
     """
     if not members.spec.synchronous:
         unconfirmed_standbys.forget(members.project)
@@ -277,12 +277,12 @@ def _connected(endpoint: Endpoint, login: Login) -> Iterator[Primary]:
         yield _ConnectedPrimary(connection)
 
 
-def _called(name: str) -> str:
+def _display_name(name: str) -> str:
     return "the archive" if name == ARCHIVE else name
 
 
 def _streams(status: ClusterStatus, name: str) -> bool:
-    """Whether it streams; the archive has no server that could say so, too."""
+    """Whether a standby streams. The archive has no server to query, so only the primary's view counts for it."""
     if name != ARCHIVE:
         return status.streams(name)
     sender = status.sender(name)

@@ -49,12 +49,12 @@ def dispensable(behind: Mapping[str, Behind], timeline: int, reach: Lsn) -> froz
 
 
 def names(project: Project) -> frozenset[str]:
-    """Who may lack writes: nodes, and the archive; none if commits wait for no other server."""
+    """The nodes, and the archive, that may lack writes; empty if commits wait for no other server."""
     return frozenset(read(project))
 
 
 def read(project: Project) -> Mapping[str, Behind]:
-    """The same, with the time, and the primary's position when it stopped waiting for that standby."""
+    """The unconfirmed standbys, each with the time and the position at which the primary stopped waiting for it."""
     if not project.spec.synchronous:
         return {}
     record = _read(project)
@@ -63,10 +63,10 @@ def read(project: Project) -> Mapping[str, Behind]:
 
 
 def add(project: Project, names: Collection[str]) -> None:
-    """Record that these may lack acknowledged writes from now on. The position for `bound` is not known yet.
+    """Record that these standbys may lack acknowledged writes from here on. `bound` adds the position later.
 
     Raises:
-        HaopError: the record cannot be written: the primary must go on waiting for them.
+        HaopError: the record cannot be written: the primary must keep waiting for them.
     """
     record = _read(project)
     now = _now()
@@ -75,7 +75,7 @@ def add(project: Project, names: Collection[str]) -> None:
 
 
 def bound(project: Project, names: Collection[str], timeline: int, lsn: Lsn) -> None:
-    """Record that none of these is the only standby with a confirmed write after that position.
+    """Record that none of these standbys is the only one with a confirmed write after that position.
 
     Raises:
         HaopError: the record cannot be written.
@@ -90,7 +90,7 @@ def bound(project: Project, names: Collection[str], timeline: int, lsn: Lsn) -> 
 
 
 def remove(project: Project, names: Collection[str]) -> None:
-    """Record that these have every acknowledged write, and are synchronous.
+    """Record that these standbys have every acknowledged write, and are synchronous.
 
     Raises:
         HaopError: the record cannot be written.
@@ -113,7 +113,7 @@ def settle(project: Project, primary: str) -> None:
 
 
 def confirmed(project: Project) -> frozenset[str]:
-    """Who is recorded as having every acknowledged write."""
+    """The nodes, and the archive, that are recorded as having every acknowledged write."""
     return _read(project).confirmed
 
 
