@@ -1,4 +1,4 @@
-"""`make bench`: the benchmarks of README.md that need one quiet machine, with the arguments that the page names."""
+"""`make bench`: runs the benchmarks of README.md that need one quiet machine, with the documented arguments."""
 
 import os
 import subprocess

@@ -1,8 +1,8 @@
-"""Backups of haop beside those of Barman and pgBackRest: the same server, data, disk and compression, in turn.
+"""Compares haop's backups with Barman and pgBackRest: the same server, data, disk and compression, interleaved.
 
     python -m benchmarks.backup [compare] [latency] [archiving]     # without an argument: all three
 
-`compare` has times, bytes and memory; `latency` is that of writes beside test restores; `archiving` is the throughput
+`compare` has times, bytes and memory; `latency` is that of writes during test restores; `archiving` is the throughput
 that the archive costs. HAOP_BENCH_RUNS and HAOP_BENCH_SCALE shorten it; figures are recorded only at the full scale.
 
 Barman needs a pg_basebackup with zstd, and pgBackRest must know PostgreSQL 18, as 2.60 of Debian forky does. The
@@ -40,21 +40,20 @@ from haop.cluster import Cluster
 from tests import support
 from tests.backup.support import with_repository
 
-FULL_SCALE = 130  # of pgbench: 2 GB
+FULL_SCALE = 130  # pgbench scale factor: 2 GB
 SCALE = int(os.environ.get("HAOP_BENCH_SCALE", FULL_SCALE))
 RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "3"))
 PARTS = ("compare", "latency", "archiving")
 _CHANGES = 1000  # transactions of pgbench between a full backup and the incremental one
 _MIB = 2**20
-# PostgreSQL's own, instead of the quick ones of the tests.
+# PostgreSQL's defaults, instead of the tests' quick settings.
 _DEFAULTS = {"fsync": "on", "max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
 
 Figures = defaultdict[str, defaultdict[str, list[float]]]  # by step and side
-Meter = Callable[[list[float]], AbstractContextManager[None]]  # appends what it has measured of a block
+Meter = Callable[[list[float]], AbstractContextManager[None]]  # appends its measurement of a `with` block
 
 
 def main() -> None:
-    """Measure and print."""
     parts = sys.argv[1:] or PARTS
     if not set(parts) <= set(PARTS):
         raise SystemExit(__doc__)
@@ -78,7 +77,7 @@ def main() -> None:
 
 
 def compare() -> None:
-    """Memory at a tenth of the size and at the whole, in a round that also warms up; then times and bytes."""
+    """Measure memory at a tenth of the size and at full size, which also warms up; then measure times and bytes."""
     with three_sides(max(SCALE // 10, 1)) as (cluster, sides):
         small = rounds(cluster, sides, memory, 1)
     with three_sides(SCALE) as (cluster, sides):
@@ -103,7 +102,7 @@ def compare() -> None:
 
 
 def keep(row: str, cells: Mapping[str, Cell]) -> None:
-    """Record a row, unless this only tries out the script."""
+    """Record a table row, but only at full scale."""
     if SCALE == FULL_SCALE:
         for side, cell in cells.items():
             record("backup", side, {row: cell})
@@ -122,7 +121,7 @@ def filled(scale: int, **parameters: str) -> Iterator[tuple[Cluster, Path]]:
 
 @contextmanager
 def three_sides(scale: int) -> Iterator[tuple[Cluster, Mapping[str, Side]]]:
-    """One server, from which all three get WAL. The standby is stopped: haop would read its backups from there."""
+    """All three tools archive WAL from one server. The standby is stopped, or haop would take its backups there."""
     with filled(scale, archive_mode="on", archive_command="true") as (cluster, folder):
         (standby,) = {node.name for node in cluster.project.spec.nodes} - {support.primary_of(cluster)}
         cluster.runtime.stop(standby)
@@ -138,7 +137,7 @@ def bench(cluster: Cluster, *words: str) -> str:
 
 
 def rounds(cluster: Cluster, sides: Mapping[str, Side], meter: Meter, runs: int) -> Figures:
-    """Each side restores its full backup at once: so none has to replay the WAL of another's turn."""
+    """Measure each tool. It restores its full backup at once, so that it replays no WAL from another tool's turn."""
     found: Figures = defaultdict(lambda: defaultdict(list))
     for _ in range(runs):
         for name, side in sides.items():
@@ -148,7 +147,7 @@ def rounds(cluster: Cluster, sides: Mapping[str, Side], meter: Meter, runs: int)
             files = (path for path in side.newest().rglob("*") if path.is_file())
             found["stored"][name].append(sum(path.stat().st_size for path in files) / _MIB)
             settle(cluster, side)
-            with ExitStack() as server, meter(found["restore"][name]):  # the server's end is not measured
+            with ExitStack() as server, meter(found["restore"][name]):  # shutdown is not measured
                 server.enter_context(serving(cluster, side.restore()))
             side.discard()
             bench(cluster, "-n", "-t", str(_CHANGES))
@@ -159,7 +158,7 @@ def rounds(cluster: Cluster, sides: Mapping[str, Side], meter: Meter, runs: int)
 
 
 def settle(cluster: Cluster, side: Side) -> None:
-    """Write what is left of the steps before, so that the next does not wait for it."""
+    """Flush pending writes, so that the next step does not wait for them."""
     support.sql(cluster, support.primary_of(cluster), "CHECKPOINT")
     side.settle()
     os.sync()
@@ -167,7 +166,7 @@ def settle(cluster: Cluster, side: Side) -> None:
 
 @contextmanager
 def seconds(found: list[float]) -> Iterator[None]:
-    """The time of a block."""
+    """Append the duration of the block."""
     begun = time.perf_counter()
     yield
     found.append(time.perf_counter() - begun)
@@ -175,7 +174,7 @@ def seconds(found: list[float]) -> Iterator[None]:
 
 @contextmanager
 def memory(found: list[float]) -> Iterator[None]:
-    """The highest sum of the RSS of the processes that a block starts, in MiB. To look costs time."""
+    """Append the peak total RSS, in MiB, of the processes that the block starts. Sampling slows the block down."""
     own, done = psutil.Process(), threading.Event()
     before = set(own.children())
 
@@ -195,7 +194,7 @@ def memory(found: list[float]) -> Iterator[None]:
 
 
 def resident(root: psutil.Process) -> int:
-    """Bytes of a process and all below it, without PostgreSQL's servers."""
+    """The RSS in bytes of a process tree, without PostgreSQL's servers."""
     total = 0
     with suppress(psutil.NoSuchProcess):
         for process in (root, *root.children(recursive=True)):

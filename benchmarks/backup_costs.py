@@ -17,7 +17,7 @@ from tests import support
 
 
 def latency(cluster: Cluster, run: Callable[[], str], runs: int) -> None:
-    """The write latency of a steady application, without a restore and beside one after the other."""
+    """Compare the write latency of a steady workload with and without continuous test restores."""
     print("\naverage latency of 200 transactions a second", flush=True)
     latencies: Mapping[str, list[float]] = {"alone": [], "beside restores": []}
     store, until = BackupService.of(cluster), threading.Event()
@@ -29,7 +29,7 @@ def latency(cluster: Cluster, run: Callable[[], str], runs: int) -> None:
     for _ in range(runs):
         for name, found in latencies.items():
             until.clear()
-            os.sync()  # else what the benchmark has written before would be waited for
+            os.sync()  # or commits would wait for the benchmark's earlier writes
             with ThreadPoolExecutor(1) as pool:
                 restoring = pool.submit(restore) if name != "alone" else None
                 match = re.search(r"latency average = ([\d.]+)", run())
@@ -43,19 +43,19 @@ def latency(cluster: Cluster, run: Callable[[], str], runs: int) -> None:
 
 
 def archiving(cluster: Cluster, barman: Barman, run: Callable[[], str], runs: int) -> dict[str, float]:
-    """The per cent of its throughput that archiving costs a saturating pgbench: haop's, and a receiver of Barman's."""
+    """The throughput, in per cent, that a saturating pgbench loses to haop's and to Barman's WAL receiver."""
     print("\ntransactions per second, without an archive and with one", flush=True)
     rates: Mapping[str, list[float]] = {"without": [], "haop": [], "Barman": []}
     cluster.runtime.stop("backup")
     for turn in range(runs):
-        for name in (*rates, *rates)[turn % 3 : turn % 3 + 3]:  # a checkpoint may come with the same one each time
+        for name in (*rates, *rates)[turn % 3 : turn % 3 + 3]:  # rotate, or checkpoints may always hit one side
             with ExitStack() as receivers:
                 if name == "haop":
                     cluster.runtime.start(cluster.services()["backup"])
                     receivers.callback(cluster.runtime.stop, "backup")
                 elif name == "Barman":
                     receivers.enter_context(barman.receiving())
-                # What was written without a receiver arrives first.
+                # Let the receiver catch up first.
                 wait_until(partial(_caught_up, cluster, 1 + (name != "without")), deadline=120, waiting_for="receivers")
                 match = re.search(r"tps = ([\d.]+)", run())
                 assert match
@@ -69,6 +69,6 @@ def archiving(cluster: Cluster, barman: Barman, run: Callable[[], str], runs: in
 
 
 def _caught_up(cluster: Cluster, receivers: int) -> bool:
-    """Whether so many receivers of WAL have almost all of it."""
+    """Whether that many WAL receivers lag by less than 1 MiB."""
     near = "SELECT count(*) FROM pg_stat_replication WHERE pg_current_wal_lsn() - sent_lsn < 2^20"
     return support.sql(cluster, support.primary_of(cluster), near) == [(receivers,)]

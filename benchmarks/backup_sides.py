@@ -23,7 +23,7 @@ from haop.system.waiting import wait_until
 from tests import support
 
 MAJOR = 18
-# What `haop restore` does until it replaces the data of a node. A process of its own, as the peers have to start one.
+# `haop restore` up to the point where it replaces a node's data. It runs in a subprocess, as the peers do.
 _RESTORE = """
 import sys
 from pathlib import Path
@@ -77,7 +77,7 @@ class Side(Protocol):
     """A tool that backs up the primary."""
 
     def settle(self) -> None:
-        """Do what the tool does between backups; it is not timed."""
+        """Run the tool's maintenance between backups; not timed."""
 
     def back_up(self, *, full: bool) -> None:
         """Take a backup, and wait until its WAL is in the archive."""
@@ -86,44 +86,40 @@ class Side(Protocol):
         """The folder of the full backup that was just taken."""
 
     def restore(self) -> Path:
-        """Make a data directory with which a server reaches the latest state."""
+        """Restore a data directory that recovers to the latest state."""
 
     def discard(self) -> None:
-        """Delete that data directory."""
+        """Delete the restored data directory."""
 
 
 class Haop:
-    """The cluster's own backups."""
+    """haop's backups; the backup service must be running."""
 
     def __init__(self, cluster: Cluster) -> None:
-        """Its backup service runs."""
         self._cluster, self._node = cluster, support.primary_of(cluster)
         self._backups = Path(BackupService.of(cluster).archive.repository) / "backups"
         self._copy = Path(f"{_data(cluster)}.{RESTORED}")
 
     def settle(self) -> None:
-        """Nothing: its service runs all the time."""
+        """Nothing to do: the backup service runs continuously."""
 
     def back_up(self, *, full: bool) -> None:
-        """See `Side`."""
         succeeds((HAOP, "-C", str(self._cluster.project.root), "backup", *(["--full"] if full else [])))
 
     def newest(self) -> Path:
-        """See `Side`."""
         return max(self._backups.glob("[0-9]*Z"))
 
     def restore(self) -> Path:
-        """It is recovered already, and flushed."""
+        """The copy is already recovered and flushed."""
         succeeds((sys.executable, "-c", _RESTORE, str(self._cluster.project.root), self._node))
         return self._copy
 
     def discard(self) -> None:
-        """See `Side`."""
         discard_unplaced(self._cluster, UNSEEN)
 
 
 class _Peer:
-    """A program that runs as the servers' user, with a folder of its own."""
+    """A backup tool that runs as the servers' user, in its own folder."""
 
     def __init__(self, cluster: Cluster, home: Path, conf: str, *argv: str) -> None:
         """`argv` begins each command; the path of the configuration follows it."""
@@ -154,20 +150,18 @@ class _Peer:
             raise SystemExit(f"{self._argv[0]} {' '.join(words)} ended with code {process.returncode}: {said[-1500:]}")
 
     def discard(self) -> None:
-        """See `Side`."""
         shutil.rmtree(self._copy)
 
 
 class Barman(_Peer):
-    """With pg_basebackup and pg_receivewal."""
+    """Barman with pg_basebackup and pg_receivewal. It gets WAL only inside `receiving`."""
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
-        """It gets WAL only while it is `receiving`."""
         super().__init__(cluster, folder / "barman", _BARMAN, program("barman"), "-c")
 
     @contextmanager
     def receiving(self) -> Iterator[None]:
-        """Until the end, its receiver of WAL runs."""
+        """Run Barman's WAL receiver during the block."""
         streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'barman_receive_wal'"
         primary = support.primary_of(self._cluster)
         with self._start("receive-wal", "shop", output=subprocess.DEVNULL) as receiver:
@@ -183,30 +177,27 @@ class Barman(_Peer):
                         process.kill()
 
     def settle(self) -> None:
-        """What `barman cron` does each minute. Before its first backup it demands one archived segment."""
+        """The work of `barman cron`. Barman requires one archived segment before its first backup."""
         if not any(self._home.glob("shop/wals/*/*")):
             self._run("switch-wal", "--force", "--archive", "shop")
         self._run("archive-wal", "shop")
 
     def back_up(self, *, full: bool) -> None:
-        """See `Side`."""
         self._run("backup", "--wait", *([] if full else ["--incremental", "latest"]), "shop")
 
     def newest(self) -> Path:
-        """See `Side`."""
         return max(self._home.glob("shop/base/*"))
 
     def restore(self) -> Path:
-        """See `Side`."""
         self._run("restore", "--target-action", "promote", "--target-tli", "latest", "shop", "latest", str(self._copy))
         return self._copy
 
 
 class PgBackRest(_Peer):
-    """It reads the data directory itself, and gets WAL from `archive_command`."""
+    """pgBackRest reads the data directory directly, and gets WAL from `archive_command`."""
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
-        """The primary must have `archive_mode` on; from now on it archives here."""
+        """Point the primary's `archive_command` at pgBackRest; `archive_mode` must be on."""
         super().__init__(
             cluster, folder / "pgbackrest", _PGBACKREST, program("pgbackrest"), "--stanza=shop", "--config"
         )
@@ -217,24 +208,21 @@ class PgBackRest(_Peer):
         self._run("check")
 
     def settle(self) -> None:
-        """Nothing: the server calls it."""
+        """Nothing to do: the server runs `archive_command`."""
 
     def back_up(self, *, full: bool) -> None:
-        """See `Side`."""
         self._run("backup", f"--type={'full' if full else 'incr'}")
 
     def newest(self) -> Path:
-        """See `Side`."""
         return max(self._home.glob("backup/shop/*F"))
 
     def restore(self) -> Path:
-        """See `Side`."""
         self._run("restore", f"--pg1-path={self._copy}")
         return self._copy
 
 
 def program(name: str) -> str:
-    """The path of a peer.
+    """The path of a peer's executable.
 
     Raises:
         SystemExit: it is not installed.
@@ -246,7 +234,7 @@ def program(name: str) -> str:
 
 @contextmanager
 def serving(cluster: Cluster, data: Path) -> Iterator[None]:
-    """From when a server with a restored data directory has ended its recovery and accepts connections.
+    """Run a server on a restored data directory; the block starts once it is out of recovery and accepts connections.
 
     Raises:
         SystemExit: it does not start.

@@ -1,17 +1,17 @@
-"""Independent clients of a cluster, as a process of their own: they see it as applications do, and know nothing of it.
+"""Independent clients in a separate process: they use the cluster as applications do, without haop's code.
 
-From stdin comes one line of JSON: for each client its kind, its conninfo and, for kinds that write, where its numbers
-begin. To stdout goes a line for each attempt: `[client, number, begun, ended, port, outcome]`, with times of the
-monotonic clock, which is the whole machine's. The end of stdin ends them.
+Standard input is one line of JSON with each client's kind, conninfo and, for writers, first row number. Each attempt
+prints a line `[client, number, begun, ended, port, outcome]`, with times of the system-wide monotonic clock. The
+clients exit at the end of input.
 
     often    as `write`, every millisecond
-    write    through all nodes, `target_session_attrs=read-write`: an INSERT every 10 ms, each with a deadline of 1 s
-    read     likewise, a SELECT; its conninfo says what it prefers
-    kept     straight to one node on one connection, with no deadline: it hears what a hung server says once it goes on
-    new      straight to one node, a new connection for each INSERT, every 50 ms
+    write    multi-host, `target_session_attrs=read-write`: an INSERT every 10 ms, each with a deadline of 1 s
+    read     the same with a SELECT; its conninfo sets `target_session_attrs`
+    kept     one persistent connection to one node, no deadline: it gets a hung server's reply after it resumes
+    new      a new connection to one node for each INSERT, every 50 ms
 
-A statement whose deadline passed is abandoned with its connection. A client that gets no connection tries again at its
-pace. `connect_timeout` is 2 s, the least that libpq knows.
+After a missed deadline the client drops its connection. A client that cannot connect retries at its usual pace.
+`connect_timeout` is 2 s, libpq's minimum.
 """
 
 import json
@@ -33,12 +33,12 @@ SELECT = "SELECT id FROM gaps LIMIT 1"
 
 
 class Link(psycopg.Connection[tuple[Any, ...]]):
-    """A connection on which no answer is waited for longer than `deadline`."""
+    """A connection that waits at most `deadline` seconds for a reply."""
 
     deadline = LONG_SECONDS
 
     def wait(self, gen: PQGen[Any], interval: float = 0.1, timeout: float | None = None) -> Any:
-        """Wait for the answer; where none comes in time the connection is given up."""
+        """Wait for the reply; close the connection on a timeout."""
         try:
             return super().wait(gen, interval, timeout=self.deadline if timeout is None else timeout)
         except psycopg.OperationalError as error:
@@ -48,14 +48,14 @@ class Link(psycopg.Connection[tuple[Any, ...]]):
 
 
 class Client:
-    """One client; `run` in a thread of its own."""
+    """One client; call `run` in its own thread."""
 
     def __init__(self, name: str, kind: str, conninfo: str, number: int) -> None:
         self._name, self._kind, self._conninfo, self._number = name, kind, conninfo, number
         self._link: Link | None = None
 
     def run(self) -> None:
-        """Attempt after attempt, until the end; a kept connection that broke is not replaced."""
+        """Repeat attempts until shutdown; a client of the kind `kept` does not reconnect."""
         pace = PACES[self._kind]
         while not ENDED.is_set():
             outcome = self._attempt()
@@ -70,14 +70,14 @@ class Client:
         try:
             link = self._link = self._link or self._connect()
             port = link.info.port
-            outcome = UNKNOWN  # from here on the server may have heard of it
+            outcome = UNKNOWN  # from here on the server may have received the statement
             if self._kind == "read":
                 link.execute(SELECT).fetchone()
             else:
                 link.execute(INSERT, [self._number])
             outcome = ACKNOWLEDGED
         except psycopg.Error as error:
-            if error.sqlstate:  # the server has said no
+            if error.sqlstate:  # the server returned an error
                 outcome = FAILED
         row = [self._name, self._number, begun, time.monotonic(), port, outcome]
         with PRINTING:
@@ -87,7 +87,7 @@ class Client:
         return outcome
 
     def _connect(self) -> Link:
-        # Of any other name, `haop status` reports the writes to a standby, which are on purpose.
+        # The writes to a standby are deliberate; `haop status` would report them under any other name.
         link = Link.connect(self._conninfo, autocommit=True, application_name="haop benchmark")
         link.prepare_threshold = None
         link.deadline = LONG_SECONDS if self._kind == "kept" else DEADLINE_SECONDS

@@ -14,7 +14,7 @@ MAJOR = 15
 
 
 def main() -> None:
-    """Both sides in turn, images present."""
+    """Time both sides in turn, with the images already present."""
     print(f"docker compose, PostgreSQL {MAJOR}, a primary, a standby and Redis, images present")
     with support.folder() as folder:
         found = in_turn(
@@ -29,13 +29,13 @@ def main() -> None:
 
 
 def make(root: Path) -> None:
-    """A project with haop's defaults."""
+    """Create a project with haop's defaults."""
     argv = (HAOP, "init", str(root), "--name", "haop-bench", "--runtime", "compose", "--postgres", str(MAJOR))
     subprocess.run((*argv, "--first-port", str(support.free_ports(3))), check=True, stdout=subprocess.DEVNULL)
 
 
 def haop_up(root: Path) -> float:
-    """Seconds of `haop up`, in a project that was just made."""
+    """The duration of `haop up` in a new project."""
     make(root)
     seconds = wall((HAOP, "-C", str(root), "up"))
     subprocess.run((HAOP, "-C", str(root), "status"), check=True, stdout=subprocess.DEVNULL)
@@ -45,7 +45,7 @@ def haop_up(root: Path) -> float:
 
 
 def by_hand(root: Path) -> float:
-    """Seconds of `docker compose up --wait` on a stack as the usual tutorials have it, health checks each second."""
+    """The duration of `docker compose up --wait` on a typical tutorial stack, with a health check each second."""
     root.mkdir()
     first = support.free_ports(3)
     (root / "replication.sh").write_text(
@@ -102,7 +102,7 @@ def by_hand(root: Path) -> float:
 
 
 def streams(root: Path) -> bool:
-    """Whether its standby streams; not in the figure."""
+    """Whether the standby streams; not timed."""
     query = ("exec", "-T", "db1", "psql", "-U", "postgres", "-Atc", "SELECT state FROM pg_stat_replication")
     done = subprocess.run(("docker", "compose", *query), cwd=root, capture_output=True, text=True, check=True)
     return "streaming" in done.stdout

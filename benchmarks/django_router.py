@@ -1,4 +1,4 @@
-"""A Django application while its primary is killed, and what the kit costs while nothing happens.
+"""Measures a Django application while its primary is killed, and the overhead of haop.django without a fault.
 
 Three applications of one project, each behind gunicorn, on one cluster of two nodes with haop's guard:
 
@@ -66,7 +66,7 @@ print(statistics.median(runs) / 20000 * 1e6)
 
 
 def main() -> None:
-    """Cost first, then one outage for each side and repetition, in turn."""
+    """Measure the overhead, then one outage for each side and repetition."""
     repetitions = int(sys.argv[1]) if len(sys.argv) > 1 else 3
     with support.folder() as folder, support.running(support.make_project(folder / "shop", guard=True)) as cluster:
         primary = support.primary_of(cluster)
@@ -83,7 +83,7 @@ def main() -> None:
 
 
 def router_cost(cluster: Cluster) -> None:
-    """Microseconds of a healthy `db_for_read`, Django's own part included; and that part alone."""
+    """Time `db_for_read` on a healthy cluster, with haop's router and with plain Django."""
     print("router.db_for_read, healthy: median of 9 times 20,000 calls", flush=True)
     found = {}
     for name in ("kit", "plain"):
@@ -102,13 +102,13 @@ def router_cost(cluster: Cluster) -> None:
 
 
 def environment(cluster: Cluster, side: Mapping[str, Any]) -> dict[str, str]:
-    """Of a process that is one of the applications without a server."""
+    """The environment for running one side's Django project without an application server."""
     told = {"TRIAL_DATABASES": json.dumps(side.get("databases", {})), "TRIAL_SETTINGS": json.dumps(side["settings"])}
     return {**os.environ, **urls(cluster), **told, "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
 
 
 def request_rate(cluster: Cluster) -> None:
-    """Requests a second of the list page, the sides in turn."""
+    """Measure requests per second of the list page, the sides in turn."""
     print(f"list page: requests a second, {_RATE_CLIENTS} clients, {_RATE_SECONDS:g} s each, in turn", flush=True)
     taken: dict[str, list[float]] = {name: [] for name in SIDES}
     with ExitStack() as stack:
@@ -133,7 +133,7 @@ def request_rate(cluster: Cluster) -> None:
 
 
 def one_rate(site: Served) -> float:
-    """Of clients that ask again as soon as they are answered, on kept connections."""
+    """Requests per second of closed-loop clients on keep-alive connections."""
     counts, until = [0] * _RATE_CLIENTS, time.monotonic() + _RATE_SECONDS
 
     def ask(number: int) -> None:
@@ -155,20 +155,19 @@ def one_rate(site: Served) -> float:
 
 
 def connection(site: Served) -> http.client.HTTPConnection:
-    """To that application."""
     return http.client.HTTPConnection(urlsplit(site.url).netloc, timeout=TIMEOUT_SECONDS)
 
 
 @dataclass
 class Seen:
-    """What the clients of one application saw: when each asked, how long it waited, and the status (0: no answer)."""
+    """The requests to one application: start time, latency, and status (0: no response)."""
 
     reads: list[tuple[float, float, int]] = field(default_factory=list)
     writes: list[tuple[float, float, int]] = field(default_factory=list)
-    direct: list[tuple[float, float, int]] = field(default_factory=list)  # to the database itself
+    direct: list[tuple[float, float, int]] = field(default_factory=list)  # writes that bypass Django
 
     def ask(self, site: Served, until: threading.Event, *, write: bool) -> None:
-        """One client; a connection that breaks is made anew."""
+        """Run one client; it reconnects after an error."""
         kept, link = (self.writes if write else self.reads), connection(site)
         pace = 0.01 if write else PACE_SECONDS
         while not until.wait(pace):
@@ -187,19 +186,19 @@ class Seen:
 
 @dataclass(frozen=True)
 class Outage:
-    """Figures of one outage; seconds."""
+    """The figures of one outage; times are in seconds."""
 
     failed: int
     asked: int
     slowest: float
     p99_normal: float
-    p99_back: float | None  # after the fault; None: not within what was watched
+    p99_back: float | None  # seconds after the fault; None if p99 did not recover during the run
     database: float | None
     application: float | None
 
 
 def outages(cluster: Cluster, repetitions: int) -> None:
-    """The primary is killed under each side in turn."""
+    """Kill the primary under each side in turn."""
     print(f"SIGKILL of the primary under {READERS} readers, {repetitions} repetitions, the sides in turn", flush=True)
     found: dict[str, list[Outage]] = {name: [] for name in SIDES}
     for _ in range(repetitions):
@@ -211,7 +210,7 @@ def outages(cluster: Cluster, repetitions: int) -> None:
         failed, asked = sum(run.failed for run in runs), sum(run.asked for run in runs)
         slowest, late = max(run.slowest for run in runs), ", ".join(map(behind, runs))
         print(f"  {name:8} {failed} of {asked} pages failed, slowest {slowest:.2f} s; saves after the database: {late}")
-        # What did not happen while it was watched counts as infinite, so that no older figure stays in its place.
+        # No recovery during the run counts as infinite, so that it replaces the older figure.
         normal = max(math.inf if run.p99_back is None else run.p99_back for run in runs)
         later = [
             math.inf if None in {run.database, run.application} else run.application - run.database for run in runs
@@ -221,7 +220,6 @@ def outages(cluster: Cluster, repetitions: int) -> None:
 
 
 def told(run: Outage) -> str:
-    """A line of figures."""
     return (
         f"{run.failed} of {run.asked} pages failed, slowest {run.slowest:.2f} s; p99 {run.p99_normal * 1000:.0f} ms, "
         f"normal again after {seconds(run.p99_back)}; writes: database {seconds(run.database)}, "
@@ -230,19 +228,18 @@ def told(run: Outage) -> str:
 
 
 def seconds(value: float | None) -> str:
-    """Or that it did not happen while we watched."""
     return "never" if value is None else f"{value:.2f} s"
 
 
 def behind(one: Outage) -> str:
-    """How much later than the database the application saved again."""
+    """The delay between the database's first write and the application's."""
     if one.database is None or one.application is None:
         return "never"
     return f"{one.application - one.database:+.2f} s"
 
 
 def outage(cluster: Cluster, side: Mapping[str, Any]) -> Outage:
-    """One: calm, the fault, and a while after it."""
+    """Measure one outage: a baseline, the fault, and the recovery."""
     seen, until = Seen(), threading.Event()
     with served(cluster, threads=READERS + 8, live="/list", **side) as site:
         jobs = [threading.Thread(target=seen.ask, args=(site, until), kwargs={"write": False}) for _ in range(READERS)]
@@ -265,7 +262,7 @@ def outage(cluster: Cluster, side: Mapping[str, Any]) -> Outage:
 
 
 def write_directly(cluster: Cluster, seen: Seen, until: threading.Event) -> None:
-    """As an application without Django: one connection, every 10 ms, given up where it is not answered for a second."""
+    """Write without Django every 10 ms on one connection; reconnect if a reply takes more than a second."""
     places = tuple(cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes)
     link = None
     while not until.wait(0.01):
@@ -285,14 +282,14 @@ def write_directly(cluster: Cluster, seen: Seen, until: threading.Event) -> None
 
 
 def figures(seen: Seen, fault: float) -> Outage:
-    """What it comes to; times count from the fault."""
+    """Compute the figures; times are relative to the fault."""
     calm = [took for begun, took, _ in seen.reads if begun + took < fault]
     normal = quantile(calm)
     slots: dict[int, list[float]] = {}
     for begun, took, _ in seen.reads:
         if begun + took >= fault:
             slots.setdefault(int((begun + took - fault) / 0.25), []).append(took)
-    # Normal again: from then on no quarter of a second has a p99 above twice that of the calm, and 50 ms at least.
+    # Recovered: no later 0.25 s window has a p99 above both twice the baseline and 50 ms.
     slow = [number for number, took in slots.items() if quantile(took) > max(2 * normal, 0.05)]
     back = (max(slow) + 1) * 0.25 if slow else 0.0
     return Outage(
@@ -307,12 +304,12 @@ def figures(seen: Seen, fault: float) -> Outage:
 
 
 def quantile(values: list[float]) -> float:
-    """p99."""
+    """The 99th percentile."""
     return sorted(values)[min(len(values) - 1, int(len(values) * 0.99))]
 
 
 def first(kept: list[tuple[float, float, int]], fault: float) -> float | None:
-    """When the first that was asked after the fault had succeeded."""
+    """Seconds from the fault to the first success of a request that began after it."""
     return min((begun + took - fault for begun, took, status in kept if begun > fault and status == 200), default=None)
 
 

@@ -1,9 +1,8 @@
-"""How right a drill's figures are, and what its clients cost the others.
+"""Measures the accuracy of a drill's figures, and the overhead of its workload.
 
-The longest time without a write, as drills report it, beside what an independent client saw that writes every
-millisecond: at most 20 ms or 5 % apart. A second one beside it shows how far apart two such clients are themselves: to
-try both servers takes a client some 20 ms. And the transactions of a pgbench that saturates the primary, with the
-clients of a drill beside it and without, in turn: at most 5 % fewer.
+The longest write gap that a drill reports must be within 20 ms or 5 % of what an independent client sees, which writes
+every millisecond. A second such client shows the noise: trying both servers takes a client about 20 ms. A pgbench that
+saturates the primary must lose at most 5 % of its throughput to the drill's workload.
 """
 
 import json
@@ -32,7 +31,6 @@ PGBENCH_SECONDS = 15
 
 
 def main(runs: int, faults: Sequence[str]) -> None:
-    """So many drills of each fault."""
     with support.folder() as folder:
         made = support.make_project(folder / "shop", guard=True, durability="sync")
         with support.running(made) as cluster:
@@ -43,7 +41,7 @@ def main(runs: int, faults: Sequence[str]) -> None:
 
 
 def compare(cluster: Cluster, fault: str, runs: int) -> None:
-    """The reported figure of each drill, and those of two independent clients."""
+    """Compare each drill's reported write gap with those of two independent clients."""
     reported, seen = [], []
     for number in range(runs):
         support.await_health(cluster)
@@ -68,18 +66,18 @@ def compare(cluster: Cluster, fault: str, runs: int) -> None:
 
 
 def near(figure: float, real: float) -> bool:
-    """Whether they are 20 ms or 5 % apart at most."""
+    """Whether the two differ by at most 20 ms or 5 %."""
     return abs(figure - real) <= max(0.02, 0.05 * real)
 
 
 def drill(cluster: Cluster, fault: str) -> dict[str, Any]:
-    """The report of one drill, as the command prints it."""
+    """Run one drill and return its JSON report."""
     argv = (HAOP, "-C", str(cluster.project.root), "drill", "run", fault, "--yes", "--json")
     return dict(json.loads(subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True).stdout))
 
 
 def load(cluster: Cluster, runs: int) -> None:
-    """What pgbench reaches, with and without the clients of a drill."""
+    """Measure pgbench's throughput with and without a drill's workload."""
     rates: dict[bool, list[float]] = {True: [], False: []}
     primary, spec, accounts = support.primary_of(cluster), cluster.project.spec, cluster.accounts
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}

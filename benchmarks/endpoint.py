@@ -22,14 +22,13 @@ from tests.guard.conftest import await_watching
 from tests.pooler.support import await_writes, clients, pooler_table
 
 _LOADS = {"read-1": ("-S", "-c", "1"), "read-8": ("-S", "-c", "8", "-j", "2"), "write-8": ("-c", "8", "-j", "2")}
-_SCALES = (1, 65)  # of pgbench: 15 MB and 1 GB
-# Instead of the small ones of the tests, with which a write load measures a checkpoint every two seconds.
+_SCALES = (1, 65)  # pgbench scale factors: 15 MB and 1 GB
+# PostgreSQL's defaults: with the tests' small values, a write load triggers a checkpoint every two seconds.
 _USUAL = {"max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
 _MOST_ADDED_SECONDS = 0.05
 
 
 def main() -> None:
-    """Measure and print."""
     for runtime in ("local", "compose"):
         with support.folder() as folder:
             made = support.make_project(folder / "shop", runtime=runtime, guard=True, endpoint=True, parameters=_USUAL)
@@ -46,7 +45,7 @@ def main() -> None:
 
 
 def gaps(shop: Cluster) -> None:
-    """The longest time until a transaction succeeded."""
+    """Measure the write gap of a killed primary, directly and through the endpoint."""
     await_watching(shop)
     support.sql(shop, "db1", "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC", database="shop")
     direct, through = (
@@ -72,7 +71,7 @@ def gaps(shop: Cluster) -> None:
 
 
 def throughput(shop: Cluster) -> None:
-    """Three runs of five seconds on each way, in turn."""
+    """Run pgbench three times for five seconds on each route, in turn."""
     await_ready(shop)
     spec, login = shop.project.spec, shop.accounts.application
     ways = {
@@ -84,7 +83,7 @@ def throughput(shop: Cluster) -> None:
     for row, words in _LOADS.items():
         found = defaultdict(list)
         for side, place in [*ways.items()] * 3:
-            support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # each begins with the same work ahead
+            support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # the same starting state for each run
             rate = re.search(r"tps = ([\d.]+)", pgbench(place, login, "-n", "-T", "5", *words, major=spec.postgres))
             assert rate
             found[side].append(float(rate[1]))
@@ -96,7 +95,7 @@ def throughput(shop: Cluster) -> None:
 
 
 def adoption(scale: int) -> float:
-    """The longest time until a transaction succeeded, for a client of the service's published port."""
+    """The write gap during `haop adopt`, for a client of the service's published port."""
     port = support.free_ports(1)
     with support.folder() as folder:
         image = f'image: postgres:18\n    ports: ["127.0.0.1:{port}:5432"]'

@@ -1,22 +1,22 @@
-"""How long do clients wait when a primary fails, and what do they lose: haop's guard beside three failover managers.
+"""Write gap and data loss when a primary fails: haop's guard compared with three failover managers.
 
-One run, all sides: Patroni with etcd, pg_auto_failover and repmgr, each tuned to its fastest, and haop on local
-processes and on Docker Compose. All have PostgreSQL 15 of this machine (Compose: its image), one primary and one
-standby on loopback, and the same clients (`clients.py`), which are no part of any side.
+One run covers all sides: Patroni with etcd, pg_auto_failover and repmgr, each tuned for its fastest failover, and haop
+on local processes and on Docker Compose. All use this machine's PostgreSQL 15 (Compose: its image), one primary and one
+standby on loopback, and the same independent clients (`clients.py`).
 
     switchover   planned, by the side's own command
-    stop         the whole primary node is stopped cleanly by somebody who tells nobody
-    kill         SIGKILL to the whole node: the postmaster, its children, the side's own process beside it
-    hang         SIGSTOP to the whole node (`docker pause`), which goes on once another has acknowledged writes
-    cut          no WAL leaves the primary for a second, which goes on to acknowledge; then it is killed
+    stop         a clean stop of the primary node, without notice to the failover manager
+    kill         SIGKILL to the whole node: the postmaster, its children and the side's agent
+    hang         SIGSTOP to the whole node (`docker pause`); it resumes once the new primary has acknowledged writes
+    cut          the primary sends no WAL for a second but keeps acknowledging commits; then it is killed
 
-The guard is of the machine, not of a node, so it goes on. A repetition of haop's counts only where the guard promoted.
-Between two repetitions redundancy is restored by the side's own means, and waited for: the node's process is started
-again (Patroni, pg_auto_failover), it is rejoined by hand (repmgr), or nothing is done (haop). A repetition that fails
-is told and counted, and the side begins anew with a new cluster.
+The guard belongs to the machine, not to a node, so it survives. A repetition counts for haop only if the guard
+promoted. Between repetitions each side restores redundancy in its own way: the agent is restarted (Patroni,
+pg_auto_failover), the node is rejoined manually (repmgr), or no action is needed (haop). A failed repetition is printed
+and counted, and the side continues on a new cluster.
 
-Packages: postgresql-15, etcd-server, postgresql-15-repmgr, postgresql-15-auto-failover; Patroni comes from PyPI. As
-root, what is missing is installed.
+Packages: postgresql-15, etcd-server, postgresql-15-repmgr, postgresql-15-auto-failover; Patroni comes from PyPI. When
+run as root, the script installs missing packages.
 """
 
 import argparse
@@ -53,17 +53,17 @@ PACKAGES = {
 WARM_UP_SECONDS = 1.0
 CUT_SECONDS = 1.0
 COOL_DOWN_SECONDS = 0.5
-WATCH_SECONDS = 4.0  # so long is looked at what a resumed primary does
+WATCH_SECONDS = 4.0  # how long a resumed primary is observed
 RECOVERY_SECONDS = 90.0
 REDUNDANCY_SECONDS = 120.0
-_NUMBERS = 10_000_000  # between two repetitions of one process
+_NUMBERS = 10_000_000  # the range of row numbers for each repetition
 _MOST_FAILURES = 3
 
 Opener = Callable[[Path], AbstractContextManager[Side]]
 
 
 def sides() -> dict[str, Opener]:
-    """How each is opened, in a folder of its own."""
+    """For each side, the function that starts its cluster in a folder."""
     bindir = installation(MAJOR).bindir
     return {
         "patroni": partial(patroni_side, bindir),
@@ -75,7 +75,7 @@ def sides() -> dict[str, Opener]:
 
 
 def main() -> None:
-    """So many repetitions of each cell of each side; each is appended to a file at once, and the table comes last."""
+    """Repeat each fault on each side, save each result at once, and print the table at the end."""
     openers = sides()
     parser = argparse.ArgumentParser()
     parser.add_argument("runs", nargs="?", type=int, default=10)
@@ -106,7 +106,7 @@ def keep(run: Run, path: Path) -> None:
 
 
 def kept(path: Path) -> list[Run]:
-    """Repetitions of an earlier run, which was interrupted. The file is made now, so that a wrong path costs no run."""
+    """Load the repetitions of an interrupted run. Creates the file first, so that a wrong path fails early."""
     try:
         path.open("a").close()
         rows = [json.loads(line) for line in path.read_text().splitlines()]
@@ -118,7 +118,7 @@ def kept(path: Path) -> list[Run]:
 
 
 def install() -> None:
-    """The packages that are missing, as root."""
+    """Install missing packages; needs root."""
     missing = [package for package, file in PACKAGES.items() if not Path(file).exists()]
     if missing and (os.geteuid() or not shutil.which("apt-get")):
         raise SystemExit(f"not installed: {', '.join(missing)}")
@@ -128,7 +128,7 @@ def install() -> None:
 
 
 def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None) -> list[Run]:
-    """A repetition of each cell named, on as few clusters as possible; each is kept in that file as it ends."""
+    """Run one repetition for each of `cells`, on as few clusters as possible, and append each to `into`."""
     found: list[Run] = []
     failures = 0
     while len(found) < len(cells) and failures < _MOST_FAILURES:
@@ -145,14 +145,14 @@ def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None)
                         if run.failed:
                             failures += 1
                             break
-            except HaopError as error:  # the cluster did not come up, or not down
+            except HaopError as error:  # the cluster failed to start or to stop
                 failures += 1
                 print(f"  {name}: {error.message}", flush=True)
     return found
 
 
 def repeat(one: Side, cell: str, first: int) -> Run:
-    """One repetition; if it failed, with the reason."""
+    """Run one repetition; a failure is returned as a result with its reason."""
     try:
         return once(one, cell, first)
     except (HaopError, psutil.Error, OSError) as error:
@@ -160,7 +160,6 @@ def repeat(one: Side, cell: str, first: int) -> Run:
 
 
 def once(one: Side, cell: str, first: int) -> Run:
-    """One repetition."""
     old = one.await_ready(REDUNDANCY_SECONDS)
     [new] = one.nodes.keys() - {old}
     side.make_table(one, old)
@@ -211,7 +210,7 @@ def once(one: Side, cell: str, first: int) -> Run:
 
 
 def watch_resumed(one: Side, node: str, hung: list[psutil.Process]) -> float | None:
-    """Let it go on, and the clients, too. Returns when redundancy was back, of a side that restores it by itself."""
+    """Resume the node while clients keep running. Returns when redundancy was restored, if the side rejoins itself."""
     one.resume(node, hung)
     end, whole_at = time.monotonic() + WATCH_SECONDS, None
     if one.alone:

@@ -1,4 +1,4 @@
-"""The outcome of `failover.py` as tables to read, and as figures for README.md."""
+"""Prints the results of `failover.py` as tables, and records them for README.md."""
 
 import platform
 import statistics
@@ -16,22 +16,22 @@ from haop.system import programs
 
 
 class Run(NamedTuple):
-    """One repetition; seconds."""
+    """The result of one repetition; times are in seconds."""
 
     side: str
     version: str
     cell: str
-    failed: str | None = None  # why there is no more to tell
+    failed: str | None = None  # the reason, if the repetition failed
     seen: Seen | None = None
-    command: float | None = None  # how long the fault took to inflict, or the command to end
-    after_end: float | None = None  # of a clean stop: from the postmaster's end to the next acknowledged write
+    command: float | None = None  # the duration of the fault injection or of the command
+    after_end: float | None = None  # clean stop: from the postmaster's exit to the next acknowledged write
     after_fault: float | None = None
     redundant: float | None = None  # until a standby streams: from the start of the old node, or from the fault
-    account: Mapping[str, float] = MappingProxyType({})  # where the time went, from the fault
+    account: Mapping[str, float] = MappingProxyType({})  # seconds from the fault to each phase
 
     @property
     def line(self) -> str:
-        """For who watches."""
+        """A progress line."""
         if self.seen is None:
             return f"  {self.side:28}{self.cell:11} FAILED: {self.failed}"
         seen = self.seen
@@ -47,7 +47,7 @@ Figure = Callable[[Run], float | None]
 
 
 def tell(runs: Sequence[Run]) -> None:
-    """Every table, and what they were made on."""
+    """Print all tables, the hardware and the versions."""
     names = list(dict.fromkeys(run.side for run in runs))
     of = {name: [run for run in runs if run.side == name] for name in names}
     print("\n" + machine(runs) + "\n")
@@ -91,7 +91,7 @@ def tell(runs: Sequence[Run]) -> None:
 
 
 def record_figures(runs: Sequence[Run]) -> None:
-    """The figures of each side that README.md shows; a cell that did not run keeps its figure."""
+    """Record each side's figures for README.md; a cell that did not run keeps its figure."""
     for name in dict.fromkeys(run.side for run in runs):
         found = _figures([run for run in runs if run.side == name])
         for table in ("failover", "saturated"):
@@ -120,7 +120,7 @@ def _figures(runs: Sequence[Run]) -> dict[str, Cell]:
 
 
 def machine(runs: Iterable[Run]) -> str:
-    """What it ran on, and which versions."""
+    """Describe the hardware and the software versions."""
     cores = psutil.cpu_count()
     versions = ", ".join(dict.fromkeys(run.version for run in runs))
     return (
@@ -150,7 +150,7 @@ def _spread(values: Iterable[float | None]) -> str:
 def _counts(
     told: str, names: Sequence[str], of: Mapping[str, Sequence[Run]], cells: set[str], count: Callable[[Seen], int]
 ) -> None:
-    """How many in all, and in the worst repetition, of how many that were acknowledged."""
+    """Print a row of counts: the total, the worst repetition, and all acknowledged writes."""
     shown = []
     for name in names:
         seen = [run.seen for run in _runs(of[name], cells) if run.seen]
@@ -166,7 +166,7 @@ def _runs(runs: Sequence[Run], cells: set[str]) -> list[Run]:
 
 
 def _accounts(of: Mapping[str, Sequence[Run]]) -> None:
-    """Where haop's time went: medians from the fault on."""
+    """Print the phases of haop's failovers, as medians of seconds since the fault."""
     for name, runs in of.items():
         for cell in dict.fromkeys(run.cell for run in runs):
             accounts = [run.account for run in runs if run.cell == cell and run.account]

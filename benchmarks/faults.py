@@ -1,6 +1,6 @@
 """Write and read recovery of each fault on each runtime, as `haop drill failover` reports them.
 
-A drill has recovered if it ends with a report, writes went on, and a standby streams again, all without an operator.
+A drill has recovered if it ends with a report, writes resumed, and a standby streams again, all without an operator.
 """
 
 import argparse
@@ -22,7 +22,7 @@ Report = dict[str, Any]
 
 
 def main() -> None:
-    """So many drills of each fault, with haop's defaults; a line for each drill goes to standard error."""
+    """Run drills of each fault with haop's defaults; progress goes to standard error."""
     parser = argparse.ArgumentParser()
     parser.add_argument("runs", nargs="?", type=int, default=10)
     parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
@@ -42,7 +42,7 @@ def main() -> None:
 
 
 def drill(root: Path, fault: str) -> Report:
-    """The report of one drill; empty if there is none, and then the cluster is repaired for the next."""
+    """Run one drill and return its report. Without a report, repair the cluster and return an empty one."""
     argv = (HAOP, "-C", str(root), "drill", "failover", "--fault", fault, "--yes", "--json")
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     report: Report = json.loads(done.stdout or "{}")

@@ -1,4 +1,4 @@
-"""The figures of README.md: benchmarks record them in figures.json, and this writes the page's tables from that file.
+"""The figures of README.md: benchmarks record them in figures.json, from which this module writes the tables.
 
 Run it after a change to a label, or to figures.json: python -m benchmarks.figures
 """
@@ -147,7 +147,7 @@ def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: boo
 
 
 def page() -> str:
-    """README.md, with each table written anew; a comment in the first cell of a table has its name."""
+    """README.md with regenerated tables; a comment in the first cell of a table has its name."""
     figures = json.loads(FIGURES.read_text())
     tables = re.compile(r"^\| <!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
     return tables.sub(lambda found: _markdown(found[1], figures[found[1]]), PAGE.read_text())

@@ -1,4 +1,4 @@
-"""What clients saw of a failover, and what it comes to: the clients' process, its ledger, and figures of it."""
+"""Runs the client process during a failover, collects its attempts, and computes write gaps and losses."""
 
 import json
 import subprocess
@@ -32,13 +32,13 @@ class Attempt(NamedTuple):
 
 
 class Ledger:
-    """What the clients have told so far."""
+    """The attempts that the clients have reported so far."""
 
     def __init__(self) -> None:
         self.attempts: list[Attempt] = []
 
     def acknowledged(self, *clients: str) -> list[Attempt]:
-        """What was acknowledged to these clients, by the end of each; to all clients where none is named."""
+        """The acknowledged attempts of these clients (default: all), in order of completion."""
         found = [
             each
             for each in self.attempts.copy()
@@ -51,10 +51,10 @@ class Ledger:
         return next((each.ended for each in self.acknowledged(client) if each.port == port), None)
 
     def await_first(self, client: str, port: int, *, seconds: float) -> float:
-        """Wait for it.
+        """Wait until that port acknowledges a statement of that client, and return the time.
 
         Raises:
-            DeadlineExceeded: it did not within so many seconds.
+            DeadlineExceeded: no acknowledgement within `seconds`.
         """
         return wait_until(
             lambda: self.first(client, port),
@@ -68,8 +68,8 @@ class Ledger:
 def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int) -> Iterator[Ledger]:
     """Run the clients of a cluster whose primary is `old`, until the end of the context.
 
-    Those that reach every node list the old primary first. Numbers of writes begin at `first`, and are spaced so that
-    no two clients ever write the same.
+    Multi-host clients list the old primary first. Numbers of writes begin at `first`, and are spaced so that
+    no two clients write the same number.
     """
     order = [nodes[old], *(endpoint for name, endpoint in nodes.items() if name != old)]
     asked = [
@@ -85,7 +85,7 @@ def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int) -
 
 @contextmanager
 def running(asked: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
-    """Run clients, each a name, its kind, its conninfo and the number of its first write, until the end."""
+    """Run clients during the block; each is a name, a kind, a conninfo and its first row number."""
     ledger = Ledger()
     argv = (sys.executable, "-m", "benchmarks.clients")
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -113,7 +113,7 @@ def running(asked: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
 
 
 def conninfo(order: Sequence[Endpoint], login: Login, session: str) -> str:
-    """Of a client that tries these servers in turn, until one has the session that it wants."""
+    """A multi-host connection string with that `target_session_attrs`."""
     hosts, ports = ",".join(each.host for each in order), ",".join(str(each.port) for each in order)
     more: dict[str, Any] = {"connect_timeout": 2, "target_session_attrs": session, "gssencmode": "disable"}
     return make_conninfo(host=hosts, port=ports, **login.parameters(), **more)
@@ -125,24 +125,24 @@ def _listen(lines: Iterator[str], ledger: Ledger) -> None:
 
 
 class Seen(NamedTuple):
-    """One repetition in figures; seconds, and numbers of writes."""
+    """What the clients measured in one repetition: seconds, and numbers of writes."""
 
-    write_gap: float  # the longest time between two acknowledged writes, lasting or not: what a client sees
-    last_before: float  # when it began (monotonic clock)
-    first_after: float  # when it ended
-    read_gap: float  # the longest time between two answered reads, of the reader of any node
-    standby_read_gap: float  # the same, of the reader that prefers standbys
+    write_gap: float  # the longest time between two acknowledged writes, even if they were lost later
+    last_before: float  # the start of that gap (monotonic clock)
+    first_after: float  # its end
+    read_gap: float  # the longest time between two reads, with target_session_attrs=any
+    standby_read_gap: float  # the same with prefer-standby
     acknowledged: int
-    lost: int  # acknowledged by anyone to anyone, and not on the surviving primary
+    lost: int  # acknowledged to any client, but missing on the surviving primary
     lost_late: int  # of these, acknowledged by the old primary after the new one had acknowledged a write
-    late: int  # all that the old primary acknowledged after that
+    late: int  # all writes that the old primary acknowledged after that
 
 
 def seen(ledger: Ledger, survivors: Collection[int], old_port: int, promoted_at: float) -> Seen:
-    """The figures of a repetition, from what clients saw and what the surviving primary has.
+    """Compute a repetition's figures from the clients' attempts and the surviving primary's rows.
 
     Raises:
-        DeadlineExceeded: a client was not answered twice.
+        DeadlineExceeded: a client got fewer than two replies.
     """
     writes = ledger.acknowledged(WRITER, KEPT, NEW)
     lost = [each for each in writes if each.number not in survivors]
@@ -163,7 +163,7 @@ def seen(ledger: Ledger, survivors: Collection[int], old_port: int, promoted_at:
 
 
 def longest(answered: Sequence[Attempt]) -> tuple[float, float]:
-    """Between which two answers the longest time passed."""
+    """The start and the end of the longest gap between two replies."""
     if len(answered) < 2:
         raise DeadlineExceeded("a client was not answered twice")
     return max(((a.ended, b.ended) for a, b in pairwise(answered)), key=lambda pair: pair[1] - pair[0])

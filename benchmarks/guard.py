@@ -1,4 +1,4 @@
-"""What the guard costs while nothing happens, and whether load alone ever makes it fail over.
+"""Measures the guard's overhead on a healthy cluster, and whether load alone causes a failover.
 
 On each runtime: the guard's processor time and memory over some idle minutes, then the same while pgbench saturates
 the machine for as long. A failover in either is a false one: nothing has failed.
@@ -20,20 +20,20 @@ from tests import support
 
 T = TypeVar("T")
 CPU_PERCENT, MEMORY_MIB = 0.5, 60
-SETTLE_SECONDS = 40.0  # what has just come up is looked at more often
+SETTLE_SECONDS = 40.0  # the guard inspects newly started nodes more often
 SCALE, CLIENTS, THREADS = 10, 16, 2
 
 
 class Cost(NamedTuple):
-    """Of the guard and of all that it started, over a span."""
+    """The resource use of the guard and its children over an interval."""
 
     cpu_percent: float  # of one core
-    memory_mib: float  # at most, since it was started
+    memory_mib: float  # peak since the guard started
     failovers: int
 
 
 def main() -> None:
-    """So many idle minutes and so many under load, on each runtime."""
+    """Measure the idle guard, then the guard under load, on each runtime."""
     parser = argparse.ArgumentParser()
     parser.add_argument("minutes", nargs="?", type=float, default=10)
     parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
@@ -73,7 +73,7 @@ def watch_busy(side: HaopSide, seconds: float) -> None:
 
 
 def observed(side: HaopSide, meanwhile: Callable[[], T]) -> tuple[Cost, T]:
-    """What the guard takes while something is done, and what that returned."""
+    """Measure the guard while `meanwhile` runs; return the cost and the function's result."""
     project, begun = side.cluster.project, time.time()
     guard = guarding.running_guard(project)
     if guard is None:
@@ -89,19 +89,19 @@ def observed(side: HaopSide, meanwhile: Callable[[], T]) -> tuple[Cost, T]:
 
 
 def peak(process: psutil.Process) -> float:
-    """MiB that it ever had in memory at once, and that its children have now."""
+    """The process's peak RSS plus its children's current RSS, in MiB."""
     status = Path(f"/proc/{process.pid}/status").read_text()
     own = next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmHWM:"))
     return own / 1024 + sum(child.memory_info().rss for child in process.children(recursive=True)) / 2**20
 
 
 def bench(side: HaopSide, *words: str, seconds: float) -> str:
-    """Pgbench against the primary."""
+    """Run pgbench against the primary."""
     return pgbench(side.nodes[side.await_ready()], side.application, *words, major=MAJOR, seconds=seconds)
 
 
 def show(side: HaopSide, meanwhile: str, cost: Cost, *, met: bool) -> None:
-    """A row of the table."""
+    """Print a row of the table."""
     word = "met" if met and cost.memory_mib < MEMORY_MIB and not cost.failovers else "MISSED"
     cells = (side.name, meanwhile, f"{cost.cpu_percent:.2f} %", f"{cost.memory_mib:.0f} MiB", cost.failovers, word)
     print("| " + " | ".join(map(str, cells)) + " |", flush=True)

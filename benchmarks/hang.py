@@ -1,7 +1,7 @@
-"""How long writes hang, in sync, when both WAL senders of a primary are stopped while they say that they stream.
+"""Measures how long synchronous commits block when both WAL senders are frozen in the state `streaming`.
 
-End to end: a client's INSERT, a guard's probes, a record that is durable before anybody is not waited for any more.
-One side only: no other manager stops to wait for a standby that streams; theirs hang until somebody's timeout.
+End to end: a client's INSERT, the guard's probes, and the durable record that the guard writes before it stops waiting
+for a standby. There is no peer to compare with: other managers keep waiting for a streaming standby until a timeout.
 """
 
 import os
@@ -20,7 +20,6 @@ AT_MOST_SECONDS = 11.0
 
 
 def main(runs: int) -> None:
-    """So many times; prints the median and the longest."""
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "shop", durability="sync", nodes=3, guard=True)) as shop,
@@ -38,9 +37,9 @@ def main(runs: int) -> None:
 
 
 def hang(cluster: Cluster, primary: str, after: float) -> float:
-    """Seconds between the last write that was confirmed and the first that is again.
+    """Freeze the WAL senders and return how long the next commit blocks.
 
-    It writes for so many seconds before: at another moment of the guard's round each time.
+    The client first writes for `after` seconds, so that each run hits another phase of the guard's loop.
     """
     senders = [int(str(pid)) for (pid,) in support.sql(cluster, primary, "SELECT pid FROM pg_stat_replication")]
     with support.connect(cluster, primary, cluster.accounts.admin) as client:

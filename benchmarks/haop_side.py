@@ -1,4 +1,4 @@
-"""haop with its guard as a side of a benchmark of failovers, with its defaults: TLS, fsync on, durability async."""
+"""haop with its guard as a side of the failover benchmark, with its defaults: TLS, fsync on, durability async."""
 
 import json
 import os
@@ -21,7 +21,7 @@ from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 
 MAJOR = 15
-RUNTIMES = ("local", "compose")  # of one machine; several hosts have hosts.py
+RUNTIMES = ("local", "compose")  # single-machine runtimes; hosts.py covers several hosts
 FAILOVER = "guard failover"
 _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[0-9.]+) s")
 
@@ -40,18 +40,17 @@ class HaopSide(Side):
         self.admin, self.application = cluster.accounts.admin, cluster.accounts.application
 
     def switchover(self, to: str) -> None:
-        """`haop switchover`."""
         haop(self.cluster.project.root, "switchover", "--to", to, "--yes")
 
     def stop(self, node: str) -> None:
-        """By the runtime, whom the guard knows nothing from: `docker stop`, or SIGINT to the postmaster."""
+        """Stop through the runtime, without notice to the guard: `docker stop`, or SIGINT to the postmaster."""
         self.cluster.runtime.stop(node)
 
     def bring_back(self, node: str, primary: str) -> None:
-        """Nothing: the guard does."""
+        """Nothing to do: the guard rejoins the node."""
 
     def postmaster(self, node: str) -> psutil.Process:
-        """By its file; in a container, among the processes of the container."""
+        """Found through postmaster.pid, or among the container's processes."""
         if isinstance(self.cluster.runtime, ComposeRuntime):
             first = container_process(self.cluster, node)
             return next(each for each in (first, *first.children(recursive=True)) if each.name() == "postgres")
@@ -59,34 +58,34 @@ class HaopSide(Side):
         return psutil.Process(int((data / "postmaster.pid").read_text().split()[0]))
 
     def kill(self, node: str) -> None:
-        """`docker kill`; without containers, as of the peers."""
+        """`docker kill`, or signals on the local runtime."""
         if isinstance(self.cluster.runtime, ComposeRuntime):
             self.cluster.runtime.kill(node)
         else:
             super().kill(node)
 
     def hang(self, node: str) -> list[psutil.Process]:
-        """`docker pause`; without containers, as of the peers."""
+        """`docker pause`, or signals on the local runtime."""
         if isinstance(self.cluster.runtime, ComposeRuntime):
             self.cluster.runtime.pause(node)
             return []
         return super().hang(node)
 
     def resume(self, node: str, hung: list[psutil.Process]) -> None:
-        """`docker unpause`, if it is paused still; without containers, as of the peers."""
+        """`docker unpause` if the container is still paused, or signals on the local runtime."""
         if isinstance(self.cluster.runtime, ComposeRuntime):
             self.cluster.runtime.resume(node)
         super().resume(node, hung)
 
     def settled(self) -> bool:
-        """Whether the guard runs, and does nothing but watch."""
+        """Whether the guard is running and idle."""
         return guard_says(self.cluster.project).get("doing") == "watches"
 
     def account(self, since: float) -> Mapping[str, float]:
-        """The phases of the guard's failover, by its event.
+        """The phases of the guard's failover, from its audit event.
 
         Raises:
-            Refused: the guard promoted nobody since then.
+            Refused: the guard has promoted no node since then.
         """
         for event in self.cluster.project.events():
             if event.action == FAILOVER and event.outcome == "done" and event.at.timestamp() >= since:
@@ -94,11 +93,11 @@ class HaopSide(Side):
                 return {"noticed": begun - since} | {
                     f"{word} at": begun - since + seconds for word, seconds in phases(event.detail or "").items()
                 }
-        raise Refused(f"{self.name}: the guard promoted nobody; only what it did counts")
+        raise Refused(f"{self.name}: the guard promoted no node; only its failovers count")
 
 
 def phases(detail: str) -> dict[str, float]:
-    """Seconds from the beginning of a failover to the end of each of its steps, as its event tells them.
+    """Parse a failover event: seconds from its start to the end of each step.
 
     >>> phases("db1: it was killed; fenced db1 +0.041 s, promoted db2 +0.102 s")
     {'fenced': 0.041, 'promoted': 0.102}
@@ -107,7 +106,7 @@ def phases(detail: str) -> dict[str, float]:
 
 
 def guard_says(project: Project) -> dict[str, object]:
-    """What the guard last wrote down of itself; empty where there is none."""
+    """The content of the guard's state file; empty if there is none."""
     try:
         return dict(json.loads((project.state / "guard" / "state.json").read_text()))
     except (OSError, ValueError):
@@ -115,7 +114,7 @@ def guard_says(project: Project) -> dict[str, object]:
 
 
 def container_process(cluster: Cluster, node: str) -> psutil.Process:
-    """The first process of a node's container."""
+    """PID 1 of a node's container."""
     label = f"label=com.docker.compose.project={cluster.project.spec.name}"
     listed = ("docker", "ps", "-q", "--filter", label, "--filter", f"label=com.docker.compose.service={node}")
     container = _output(listed)
@@ -123,10 +122,10 @@ def container_process(cluster: Cluster, node: str) -> psutil.Process:
 
 
 def haop(root: Path, *words: str) -> str:
-    """Run the command in that project; what it printed.
+    """Run a haop command in that project and return its output.
 
     Raises:
-        CommandFailed: it ended with an error.
+        CommandFailed: the command failed.
     """
     done = subprocess.run((HAOP, "-C", str(root), *words), capture_output=True, text=True, check=False)
     if done.returncode:
@@ -136,7 +135,7 @@ def haop(root: Path, *words: str) -> str:
 
 @contextmanager
 def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
-    """A cluster of haop's in a new folder, with its guard; at the end nothing of it is left.
+    """Run a haop cluster with a guard in a new folder, and destroy it afterwards.
 
     Raises:
         HaopError: it did not come up.

@@ -40,7 +40,7 @@ ASYNC, CUT = "async", "partition-peers"
 
 
 def main(runs: int, faults: Sequence[str]) -> None:
-    """So many drills of each fault, on both sides in turn."""
+    """Run drills of each fault, on both sides in turn."""
     if runs:
         with support.folder() as folder, hosts(3, [image(folder / "alone"), ETCD_IMAGE]) as machines:
             cluster = support.make_project(
@@ -58,7 +58,7 @@ def main(runs: int, faults: Sequence[str]) -> None:
 
 
 def changed(cluster: Cluster, *, watch: bool, durability: str = "sync") -> Cluster:
-    """The cluster, running with or without the watcher, and with that durability."""
+    """Reconfigure the watcher and the durability, and run `up`."""
     config = cluster.project.root / "haop.toml"
     wanted = f"watch = {str(watch).lower()}"
     text = re.sub(r"^(# )?watch = \w+", wanted, config.read_text(), flags=re.MULTILINE)
@@ -69,7 +69,7 @@ def changed(cluster: Cluster, *, watch: bool, durability: str = "sync") -> Clust
 
 
 def measure(cluster: Cluster, side: str, fault: str) -> None:
-    """One drill, appended to the results."""
+    """Run one drill and append its result."""
     support.await_health(cluster)
     time.sleep(SETTLED_SECONDS)  # as between the drills of a suite
     argv = (HAOP, "-C", str(cluster.project.root), "drill", "run", fault, "--yes", "--json")
@@ -91,7 +91,7 @@ def measure(cluster: Cluster, side: str, fault: str) -> None:
 
 
 def table(results: Sequence[dict[str, Any]]) -> None:
-    """Medians, with the lowest and the highest, of each fault and side."""
+    """Print the median and the range for each fault and side."""
     cells: dict[tuple[str, str], list[dict[str, Any]]] = defaultdict(list)
     for result in results:
         cells[result["fault"], result["side"]].append(result)
@@ -110,7 +110,7 @@ def table(results: Sequence[dict[str, Any]]) -> None:
 
 
 def record_figures(fault: str, watched: Sequence[dict[str, Any]], alone: Sequence[dict[str, Any]]) -> None:
-    """A row of README.md."""
+    """Record a row of README.md."""
     columns = {"watcher": (watched, "writes"), "alone": (alone, "writes"), "redundancy": (watched, "redundancy")}
     for column, (results, key) in columns.items():
         seconds = [each[key] for each in results]

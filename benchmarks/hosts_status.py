@@ -1,4 +1,4 @@
-"""`haop status` over three hosts, which ssh reaches, against one machine with as many nodes; and with a dead host."""
+"""Times `haop status` on three hosts over ssh, on one machine with three nodes, and with a dead host."""
 
 import tempfile
 from pathlib import Path
@@ -13,22 +13,21 @@ from tests.hosts.support import image
 
 
 def status(root: Path) -> float:
-    """One `haop status`."""
     return wall((HAOP, "-C", str(root), "status"))
 
 
 def without_connections(root: Path) -> float:
-    """One that has to connect to each host first: it finds none of the forwarded sockets, which are in that folder."""
+    """Time `haop status` without forwarded sockets, so that it must connect to each host first."""
     return wall(("env", f"XDG_RUNTIME_DIR={tempfile.mkdtemp(dir=root.parent)}", HAOP, "-C", str(root), "status"))
 
 
 def answer(host: Host) -> float:
-    """What the slowest part of an answer takes by itself: a host's engine that tells its containers, through ssh."""
+    """Time the slowest part of `haop status` alone: listing a host's containers over ssh."""
     return wall(("ssh", f"root@{host.address}", "docker", "ps"))
 
 
 def main() -> None:
-    """All sides in turn; then a host is switched off."""
+    """Time all sides in turn, then with one host powered off."""
     print("status, whole processes")
     with support.folder() as folder, hosts(3, [image(folder / "alone"), ETCD_IMAGE]) as machines:
         names = [host.option for host in machines]

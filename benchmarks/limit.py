@@ -1,12 +1,12 @@
-"""Write recovery of `haop drill failover --fault kill` against the limit of the machine, in one run, in turn.
+"""Compares the write recovery of `haop drill failover --fault kill` with the machine's lower bound, in turn.
 
-The limit: SIGKILL to every process of the primary, `pg_promote` at once over a connection that is open, then fresh
-connections to the standby until one INSERT is acknowledged. It knows the answer in advance: nothing is looked at,
-chosen, fenced or verified, and nothing of haop is in its path. Both sides have clients at work and haop's default
-settings: fsync on, durability "async".
+The lower bound: SIGKILL to every process of the primary, `pg_promote` at once on an open connection, then new
+connections to the standby until an INSERT is acknowledged. It has no detection, candidate selection, fencing or
+verification, and none of haop's code. Both sides run under client load with haop's defaults: fsync on, durability
+"async".
 
-A single `pg_promote` that comes so early may fall into the standby's sleep of `wal_retrieve_retry_interval`: such a run
-takes 100 ms more, and where most do, the median is no limit. So it is measured with repeated requests as well.
+A single early `pg_promote` may arrive while the standby sleeps for `wal_retrieve_retry_interval`. Such a run takes 100
+ms more, and if most runs do, the median is no lower bound. So repeated requests are measured too.
 """
 
 import json
@@ -35,7 +35,6 @@ WARM_UP_SECONDS = 1.0
 
 
 def main(runs: int) -> None:
-    """So many runs of each."""
     print(f"failover after SIGKILL, {runs} runs of each in turn; haop's defaults: fsync on, durability async")
     drills: list[float] = []
     once: list[float] = []
@@ -61,7 +60,7 @@ def main(runs: int) -> None:
 
 
 def drill(root: Path, fault: str = "kill") -> dict[str, Any]:
-    """The report of one drill, as the command prints it. 3: an objective was missed, which is a measurement too."""
+    """Run one drill and return its report. Exit code 3, a missed objective, is a valid measurement."""
     argv = (HAOP, "-C", str(root), "drill", "failover", "--fault", fault, "--yes", "--json")
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     if done.returncode not in {0, 3}:
@@ -70,10 +69,10 @@ def drill(root: Path, fault: str = "kill") -> dict[str, Any]:
 
 
 def limit(cluster: Cluster, *, again: bool) -> float:
-    """Seconds from SIGKILL to the first acknowledged write; the cluster is whole again afterwards.
+    """Seconds from SIGKILL to the first acknowledged write; the old primary is rejoined afterwards.
 
-    With `again`, the promotion is asked for before every attempt to write, not only once: one request alone may fall
-    into the standby's sleep of `wal_retrieve_retry_interval`, which then passes in full.
+    With `again`, `pg_promote` is repeated before every write attempt: a single request may have to wait for the
+    standby's whole `wal_retrieve_retry_interval`.
     """
     old, new = support.primary_of(cluster), support.standby_of(cluster)
     support.sql(cluster, old, "CREATE TABLE IF NOT EXISTS bench (id int)", database="shop")
@@ -87,7 +86,7 @@ def limit(cluster: Cluster, *, again: bool) -> float:
                 process.kill()
         ready.execute("SELECT pg_promote(wait => false)")
         while not writes(cluster, new, cluster.accounts.application):
-            with suppress(psycopg.errors.ObjectNotInPrerequisiteState):  # it is promoted
+            with suppress(psycopg.errors.ObjectNotInPrerequisiteState):  # already promoted
                 if again:
                     ready.execute("SELECT pg_promote(wait => false)")
             time.sleep(0.001)
@@ -98,7 +97,7 @@ def limit(cluster: Cluster, *, again: bool) -> float:
 
 
 def processes(cluster: Cluster, node: str) -> list[psutil.Process]:
-    """The postmaster, so that it starts no other, and its children."""
+    """The node's processes; the postmaster comes first, so that it cannot restart killed children."""
     [(folder,)] = support.sql(cluster, node, "SHOW data_directory")
     postmaster = psutil.Process(int((Path(str(folder)) / "postmaster.pid").read_text().split()[0]))
     return [postmaster, *postmaster.children(recursive=True)]

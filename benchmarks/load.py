@@ -26,7 +26,7 @@ _BUILD = (
 
 @contextmanager
 def saturated() -> Iterator[None]:
-    """For as long as the context is open, and this process lives.
+    """Saturate the machine during the block; the load also stops if this process dies.
 
     Raises:
         CommandFailed: no image can be built.

@@ -1,4 +1,4 @@
-"""A Patroni cluster on this machine, so that its command line and its failovers can be timed beside haop's."""
+"""A local Patroni cluster, to compare its command line and its failovers with haop's."""
 
 import json
 import os
@@ -27,8 +27,8 @@ from tests import support
 
 HOST = "127.0.0.1"
 ROLES = ("superuser", "replication", "rewind")
-# A node that went ahead of the new primary is rewound. That a promotion does not wait 5 s for the WAL receiver is
-# haop's default, and a favour here.
+# A node that is ahead of the new primary is rewound. Patroni gets haop's wal_retrieve_retry_interval, so that a
+# promotion does not wait 5 s for the WAL receiver.
 _SETTINGS = {"use_pg_rewind": True, "use_slots": True, "parameters": {"wal_retrieve_retry_interval": "100ms"}}
 
 
@@ -37,22 +37,23 @@ class PatroniPeer(NamedTuple):
 
     patronictl: tuple[str, ...]  # the argv to which a command such as `"list"` is added
     nodes: dict[str, Endpoint]
-    apis: dict[str, int]  # ports
+    apis: dict[str, int]  # REST API ports
     admin: Login
-    folder: Path  # has a data directory of each node's name
+    folder: Path  # contains a data directory for each node
     agents: dict[str, subprocess.Popen[bytes]]
-    start: Callable[[str], subprocess.Popen[bytes]]  # the agent of a node, ended with the cluster
+    start: Callable[[str], subprocess.Popen[bytes]]  # starts a node's agent, which stops with the cluster
 
 
 @contextmanager
 def patroni_cluster(bindir: Path, workdir: Path, nodes: int = 2, *, cache: Path | None = None) -> Iterator[PatroniPeer]:
-    """Run etcd and `nodes` Patroni nodes on loopback; inside, db1 leads and all others are streaming.
+    """Run etcd and `nodes` Patroni nodes on loopback; db1 is the primary and all others stream.
 
-    `bindir` has PostgreSQL's programs; `cache` (or else `workdir`) is for `patroni_venv`. Started by root, it
-    runs as `postgres` or else `nobody`, and both folders are opened to that user. At the end, also of a start
-    that failed, every process started here is gone; data and logs stay in a new folder of `workdir`.
-    Raises Refused if etcd is missing, CommandFailed if a program fails or is closed to that user, and
-    DeadlineExceeded if the cluster is not complete in time.
+    `bindir` has PostgreSQL's programs; `cache` (default: `workdir`) is for `patroni_venv`. Under root the cluster runs
+    as `postgres`, or else `nobody`, and that user gets access to both folders. All processes are stopped afterwards,
+    also after a failed start; data and logs stay in a new subfolder of `workdir`.
+
+    Raises Refused if etcd is missing, CommandFailed if a program fails or that user cannot run it, and DeadlineExceeded
+    if the cluster is not complete in time.
     """
     if (etcd := shutil.which("etcd")) is None:
         raise Refused("Patroni needs etcd, which is not installed", hint="apt-get install etcd-server")
@@ -73,7 +74,7 @@ def patroni_cluster(bindir: Path, workdir: Path, nodes: int = 2, *, cache: Path 
             argv = (f"{programs}/patroni", str(folder / f"{name}.yaml"))
             return stack.enter_context(running_agent(argv, folder / f"{name}.log"))
 
-        for count, file in enumerate(files, start=1):  # the first leads, the others clone it at once
+        for count, file in enumerate(files, start=1):  # the first becomes primary; the others clone it
             agents[file.stem] = start(file.stem)
             complete = partial(is_complete, ports[1], count)
             _await(complete, f"{file.stem} to join (log: {folder})", agents[file.stem])
@@ -89,10 +90,10 @@ def patroni_cluster(bindir: Path, workdir: Path, nodes: int = 2, *, cache: Path 
 
 
 def patroni_venv(cache: Path) -> Path:
-    """Return `cache/patroni-venv` with Patroni in it, byte-compiled; made unless it is there complete.
+    """Install and byte-compile Patroni in `cache/patroni-venv`, unless it is already there; return that path.
 
-    `cache` is a folder that nobody else can write to. Root gets the system's Python: the present one may be
-    below root's home. Raises CommandFailed if pip fails, or the nodes' user cannot run what it installed.
+    `cache` must not be writable by other users. Under root the system's Python is used, because the current one may be
+    below root's home. Raises CommandFailed if pip fails, or the nodes' user cannot run the result.
     """
     venv = cache.absolute() / "patroni-venv"
     python, complete = str(venv / "bin" / "python"), venv / "complete"
@@ -109,7 +110,7 @@ def patroni_venv(cache: Path) -> Path:
 
 
 def same_python(cache: Path) -> str:
-    """`patronictl` for this very interpreter, so that a comparison with haop is not one of interpreters."""
+    """Install `patronictl` for this interpreter, so that it and haop are timed on the same Python."""
     venv = cache / "same-python"
     _run(sys.executable, "-m", "venv", "--without-pip", str(venv))
     python = str(venv / "bin" / "python")
@@ -126,7 +127,7 @@ def open_to_servers(folder: Path) -> None:
 
 
 def identity() -> dict[str, Any]:
-    """What makes `subprocess` give up root, which PostgreSQL refuses; empty for any other user."""
+    """Arguments of `subprocess` that drop root, which PostgreSQL refuses; empty for any other user."""
     if os.geteuid() != 0:
         return {}
     try:
@@ -137,7 +138,7 @@ def identity() -> dict[str, Any]:
 
 
 def _run(*argv: str, **options: Any) -> None:
-    """Run a program to its end, or raise CommandFailed with its last words."""
+    """Run a program; on failure raise CommandFailed with the tail of its stderr."""
     try:
         subprocess.run(argv, capture_output=True, text=True, check=True, **options)
     except (OSError, subprocess.SubprocessError) as error:
@@ -147,7 +148,7 @@ def _run(*argv: str, **options: Any) -> None:
 
 
 def free_ports(count: int) -> list[int]:
-    """So many ports that no outgoing connection is given: a killed node must be able to come back to its own."""
+    """Free ports outside the ephemeral range, so that a killed node can bind its port again."""
     first = support.free_ports(count)
     return list(range(first, first + count))
 
@@ -155,7 +156,7 @@ def free_ports(count: int) -> list[int]:
 def _write_configurations(
     folder: Path, bindir: Path, etcd_port: int, ports: list[int], users: dict[str, Any]
 ) -> list[Path]:
-    """Write one file a node, of the nodes' user as their folder: JSON, which is YAML too."""
+    """Write each node's configuration as JSON, which is valid YAML; the nodes' user owns the files and the folder."""
     files = [folder / f"db{number}.yaml" for number in range(1, len(ports) // 2 + 1)]
     for file, *pair in zip(files, ports[::2], ports[1::2], strict=True):
         file.touch(mode=0o600)
@@ -166,7 +167,7 @@ def _write_configurations(
 
 
 def _configuration(file: Path, bindir: Path, etcd: int, ports: list[int], users: dict[str, Any]) -> str:
-    """One node's settings: the shortest times that Patroni accepts, and the machine's watchdog left alone."""
+    """One node's settings: the shortest timeouts that Patroni accepts, and no watchdog."""
     sql, api = (f"{HOST}:{port}" for port in ports)
     initdb = [{"encoding": "UTF8"}, {"locale": "C"}, {"auth": "scram-sha-256"}, "data-checksums"]
     return json.dumps(
@@ -204,7 +205,7 @@ def _etcd_argv(etcd: str, client_port: int, peer_port: int) -> tuple[str, ...]:
 def running_agent(
     argv: tuple[str, ...], log: Path, environment: Mapping[str, str] = MappingProxyType({})
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a program as the nodes' user, in the folder of its log; at the end ask it to stop, then insist."""
+    """Run a program as the nodes' user in the folder of its log; afterwards send SIGTERM, then SIGKILL."""
     with log.open("ab") as out:
         process = subprocess.Popen(
             argv,
@@ -228,14 +229,14 @@ def running_agent(
 
 
 def _await(ready: Callable[[], bool], waiting_for: str, process: subprocess.Popen[bytes]) -> None:
-    """Wait for `ready`; give up at once when the process has ended."""
+    """Wait for `ready`; fail at once if the process exits."""
     wait_until(lambda: process.poll() is not None or ready(), deadline=60, waiting_for=waiting_for, pause=0.1)
     if process.returncode is not None:
         raise CommandFailed(f"a process ended with code {process.returncode} while waiting for {waiting_for}")
 
 
 def _get(port: int, path: str) -> dict[str, Any]:
-    """The JSON object that a local server answers with; empty while it does not."""
+    """The JSON response of a local server; empty if it does not answer."""
     with closing(HTTPConnection(HOST, port, timeout=2)) as api, suppress(OSError, HTTPException, ValueError):
         api.request("GET", path)
         return dict(json.load(api.getresponse()))
@@ -243,14 +244,14 @@ def _get(port: int, path: str) -> dict[str, Any]:
 
 
 def is_complete(port: int, nodes: int) -> bool:
-    """Whether so many nodes are in the cluster, one of them leading and all others streaming."""
+    """Whether the cluster has that many nodes: one primary, and all others streaming."""
     states = sorted(f"{each['role']} {each['state']}" for each in _get(port, "/cluster").get("members", []))
     return states == ["leader running", *["replica streaming"] * (nodes - 1)]
 
 
 def end_leftovers(folder: Path) -> None:
-    """End what a killed cluster leaves: every process whose HOME is its folder."""
-    for number in (signal.SIGQUIT, signal.SIGKILL):  # PostgreSQL's backends end with their postmaster
+    """Kill the remains of a cluster: every process whose HOME is its folder."""
+    for number in (signal.SIGQUIT, signal.SIGKILL):  # PostgreSQL's backends exit with their postmaster
         everything = psutil.process_iter(["environ"])
         found = [each for each in everything if (each.info["environ"] or {}).get("HOME") == str(folder)]
         for process in found:

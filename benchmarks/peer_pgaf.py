@@ -1,6 +1,6 @@
 """A pg_auto_failover cluster on this machine: a monitor and two nodes, tuned to fail over fast.
 
-From Debian's packages. What favours it: its connections are trusted without a password, and use no TLS.
+From Debian's packages. Its connections use trust authentication and no TLS, which favours it.
 """
 
 import os
@@ -22,9 +22,9 @@ from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
-# A check each 0.5 s, one retry as soon, and an old primary is trusted to be gone as soon. Its defaults: 5 s, 2 s, 5 s,
-# 20 s, 30 s and 10 s. With so short a `primary_demote_timeout` nothing holds a partitioned primary back in time
-# (`network_partition_timeout`, 20 s), so no operator should use it; it is its best case.
+# A check every 0.5 s, one retry after 0.5 s, and 1 s for the other timeouts. The defaults are 5 s, 2 s, 5 s, 20 s, 30 s
+# and 10 s. With such a short `primary_demote_timeout` a partitioned primary is not fenced in time
+# (`network_partition_timeout`, 20 s). This is pg_auto_failover's best case, and unsafe in production.
 _MONITOR = {
     "pgautofailover.health_check_period": 500,
     "pgautofailover.health_check_timeout": 500,
@@ -34,7 +34,7 @@ _MONITOR = {
     "pgautofailover.primary_demote_timeout": 1000,
     "pgautofailover.startup_grace_period": 1000,
 }
-# That a promotion does not wait 5 s for the WAL receiver is haop's default, and a favour here.
+# haop's default, so that a promotion does not wait 5 s for the WAL receiver.
 _NODE = {"wal_retrieve_retry_interval": 100}
 
 _SETTLED = """
@@ -44,7 +44,7 @@ SELECT array_agg(reportedstate::text ORDER BY 1) = '{primary,secondary}' AND
 
 
 class Trusted(Login):
-    """A login to a server that asks for no password, which haop's own logins refuse."""
+    """A login with trust authentication, which haop's own logins refuse."""
 
     def parameters(self) -> dict[str, Any]:
         """The libpq parameters, without host and port."""
@@ -92,25 +92,24 @@ class PgafSide(Peer):
         )
 
     def switchover(self, to: str) -> None:
-        """`pg_autoctl perform promotion`."""
         self._do("perform", "promotion", node=to)
 
     def stop(self, node: str) -> None:
-        """Stop its pg_autoctl, as a service manager does; that stops PostgreSQL."""
+        """Stop the node's pg_autoctl, as a service manager does; that stops PostgreSQL."""
         self.end_agent(node)
 
     def bring_back(self, node: str, primary: str) -> None:
-        """Start its pg_autoctl again, unless it runs."""
+        """Restart the node's pg_autoctl if it has exited."""
         if self.agents[node].poll() is not None:
             self.start(node)
 
     def settled(self) -> bool:
-        """Whether the monitor has one node as primary and one as secondary, and would have them so."""
+        """Whether the monitor reports a healthy primary and secondary, both in their goal state."""
         with connected(self._monitor, Trusted(user="postgres", password="", database="pg_auto_failover")) as link:
             return link.execute(_SETTLED).fetchone() == (True,)
 
     def end_everything(self) -> None:
-        """SIGKILL to all nodes and the monitor: their titles hide from `end_leftovers` whose they are."""
+        """SIGKILL to all nodes and the monitor: their process titles overwrite the HOME that `kill_leftovers` reads."""
         for agent in self.agents.values():
             if agent.poll() is None:
                 root = psutil.Process(agent.pid)
@@ -140,7 +139,7 @@ def _answers(endpoint: Endpoint, login: Login) -> bool:
 
 @contextmanager
 def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
-    """Such a cluster in a new folder, which is given to the servers' user; at the end all its processes are gone.
+    """Run such a cluster in a new folder, owned by the servers' user; kill all its processes afterwards.
 
     Raises:
         Refused: it is not installed.

@@ -1,4 +1,4 @@
-"""A repmgr cluster on this machine, so that `repmgr standby switchover` can be timed beside haop's.
+"""A local repmgr cluster, to compare `repmgr standby switchover` with haop's.
 
 repmgr reaches the other machine by ssh. Both nodes are on this one, so an `ssh` that comes first in PATH runs the
 command at once, by a shell. This favours repmgr: no key is exchanged and no network is crossed, on any of its calls.
@@ -22,9 +22,9 @@ from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 
-# repmgr's documentation asks for senders and slots, which PostgreSQL has enough of by itself, and for checksums or
-# wal_log_hints; a rewind needs WAL from before the promotion.
-# That a promotion does not wait 5 s for the WAL receiver is haop's default, and a favour here.
+# repmgr requires WAL senders and slots (PostgreSQL's defaults suffice), and checksums or wal_log_hints. A rewind needs
+# WAL from before the promotion. repmgr gets haop's wal_retrieve_retry_interval, so that a promotion does not wait 5 s
+# for the WAL receiver.
 _SETTINGS = """
 listen_addresses = '127.0.0.1'
 unix_socket_directories = ''
@@ -33,7 +33,7 @@ wal_retrieve_retry_interval = '100ms'
 wal_keep_size = '512MB'
 """
 
-# `repmgr` gives options, the host, then one string for the shell of the other side.
+# repmgr passes options, the host, and then one string for the remote shell.
 _SSH = """#!/bin/sh
 while [ "${1#-}" != "$1" ]; do
     if [ "$1" = -o ]; then shift; fi
@@ -51,15 +51,15 @@ class RepmgrPeer:
     nodes: Mapping[str, Endpoint]
     admin: Login
     application: Login
-    folder: Path  # has a data directory of each node's name, and its log
+    folder: Path  # contains each node's data directory and log
     _bindir: Path
     _run_as: RunAs
 
     def switchover(self, to: str) -> None:
-        """Run `repmgr standby switchover` on that standby, to its end.
+        """Run `repmgr standby switchover` on that standby.
 
         Raises:
-            CommandFailed: it ended with an error, or took longer than a minute.
+            CommandFailed: the command failed, or took longer than a minute.
         """
         self.repmgr(to, "standby", "switchover")
 
@@ -68,12 +68,11 @@ class RepmgrPeer:
         self.program(f"{self._bindir}/repmgr", "-f", f"{self.folder}/{node}.conf", *words)
 
     def program(self, *argv: str) -> None:
-        """Run a program to its end, as the servers' user."""
+        """Run a program as the servers' user."""
         run(argv, run_as=self._run_as, environment=self.environment, cwd=self.folder)
 
     @property
     def environment(self) -> dict[str, str]:
-        """What programs of this cluster find in their environment."""
         return {
             "PATH": f"{self.folder}/bin:{self._bindir}:{os.environ['PATH']}",
             "HOME": str(self.folder),
@@ -88,7 +87,7 @@ def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: boo
     `services` gives repmgr the commands that start and stop a node; it has commands of its own otherwise. With
     `automatic` the nodes are ready for a repmgrd each, which fails over.
     `bindir` has the programs of PostgreSQL and of repmgr; `folder`, new and empty, is given to the servers' user.
-    At the end, also of a start that failed, every process started here is gone; data and logs stay in `folder`.
+    All processes are stopped afterwards, also after a failed start; data and logs stay in `folder`.
 
     Raises:
         Refused: repmgr is not installed there.
@@ -133,7 +132,7 @@ def _configuration(node: str, port: int, bindir: Path, folder: Path, *, services
     """One node's repmgr.conf."""
     data = folder / node
     conninfo = f"host={HOST} port={port} user=repmgr dbname=repmgr connect_timeout=2 passfile={folder}/pgpass"
-    own = f'-o "-p {port} -c cluster_name={node}"'  # not in its folder, where a rewind would put the other node's
+    own = f'-o "-p {port} -c cluster_name={node}"'  # a rewind would overwrite these in a file
     settings = {
         "node_id": node.removeprefix("db"),
         "node_name": node,

@@ -1,4 +1,4 @@
-"""Patroni and repmgr as sides of a benchmark of failovers."""
+"""Patroni and repmgr as sides of the failover benchmark."""
 
 import secrets
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.postgres.connection import Login, connected
 from haop.system.programs import run
 
-# repmgrd runs and is not paused; a standby's follows whom the cluster has as its primary, and saw it at most 2 s ago.
+# repmgrd runs and is not paused; on a standby it follows the current primary and saw it at most 2 s ago.
 _REPMGRD = """
 SELECT repmgr.repmgrd_is_running() AND NOT repmgr.repmgrd_is_paused() AND (NOT pg_is_in_recovery() OR (
     repmgr.get_upstream_last_seen() BETWEEN 0 AND 2 AND repmgr.get_upstream_node_id() =
@@ -20,7 +20,7 @@ SELECT repmgr.repmgrd_is_running() AND NOT repmgr.repmgrd_is_paused() AND (NOT p
 
 
 class PatroniSide(Peer):
-    """Patroni with one etcd, asynchronous, its times as short as it accepts."""
+    """Patroni with one etcd member, asynchronous replication and the shortest timeouts that it accepts."""
 
     name = "Patroni fastest"
 
@@ -34,25 +34,24 @@ class PatroniSide(Peer):
         self.version = f"{run((*peer.patronictl[:1], 'version')).stdout.strip()}, etcd {etcd}"
 
     def switchover(self, to: str) -> None:
-        """`patronictl switchover`."""
         run((*self._peer.patronictl, "switchover", "--candidate", to, "--force", "peer"))
 
     def stop(self, node: str) -> None:
-        """Stop its Patroni, as a service manager does; that stops PostgreSQL."""
+        """Stop the node's Patroni, as a service manager does; that stops PostgreSQL."""
         self.end_agent(node)
 
     def bring_back(self, node: str, primary: str) -> None:
-        """Start its Patroni again, unless it runs."""
+        """Restart the node's Patroni if it has exited."""
         if self.agents[node].poll() is not None:
             self.agents[node] = self._peer.start(node)
 
     def settled(self) -> bool:
-        """Whether Patroni says so on both nodes."""
+        """Whether the REST API of each node reports a complete cluster."""
         return all(is_complete(port, 2) for port in self._peer.apis.values())
 
 
 class RepmgrSide(Peer):
-    """repmgr with a repmgrd beside each node: two attempts, one second apart."""
+    """repmgr with a repmgrd on each node: two reconnect attempts, one second apart."""
 
     name = "repmgr tuned"
 
@@ -67,7 +66,7 @@ class RepmgrSide(Peer):
     def start(self, node: str) -> None:
         """Start the node's repmgrd."""
         pid_file = f"{self.folder}/{node}.repmgrd.pid"
-        Path(pid_file).unlink(missing_ok=True)  # a killed one leaves it
+        Path(pid_file).unlink(missing_ok=True)  # left by a killed repmgrd
         argv = (
             f"{self.bindir}/repmgrd",
             "-f",
@@ -84,14 +83,14 @@ class RepmgrSide(Peer):
         self._peer.switchover(to)
 
     def stop(self, node: str) -> None:
-        """`pg_ctl stop`, after its repmgrd."""
+        """Stop the node's repmgrd, then run `pg_ctl stop`."""
         self.end_agent(node)
         self._stop_server(node)
 
     def bring_back(self, node: str, primary: str) -> None:
-        """`repmgr node rejoin`, with a rewind; first what still runs is stopped. Then its repmgrd.
+        """Stop the node if it still runs, run `repmgr node rejoin` with a rewind, and start its repmgrd.
 
-        A rewind reads the timeline from the new primary's control file, which a checkpoint writes (its documentation).
+        pg_rewind reads the timeline from the new primary's control file, so a checkpoint must come first.
         """
         if self.agents[node].poll() is None:
             self.end_agent(node)
@@ -104,7 +103,7 @@ class RepmgrSide(Peer):
         self.start(node)
 
     def settled(self) -> bool:
-        """Whether both repmgrd run, not paused, and the standby's has seen the present primary just now."""
+        """Whether both repmgrd run unpaused, and the standby's has recently seen the current primary."""
         answers = []
         for endpoint in self.nodes.values():
             login = Login(user=self.admin.user, password=self.admin.password, database="repmgr")
@@ -118,7 +117,7 @@ class RepmgrSide(Peer):
 
 @contextmanager
 def patroni_side(bindir: Path, folder: Path) -> Iterator[PatroniSide]:
-    """A Patroni cluster; its programs are installed once, beside the folder."""
+    """Run a Patroni cluster; Patroni is installed once, next to the folder."""
     with patroni_cluster(bindir, folder, cache=folder.parent / "cache") as peer:
         side = PatroniSide(peer, bindir)
         make_application(side.nodes["db1"], side.admin, side.application)
@@ -127,6 +126,5 @@ def patroni_side(bindir: Path, folder: Path) -> Iterator[PatroniSide]:
 
 @contextmanager
 def repmgr_side(bindir: Path, folder: Path) -> Iterator[RepmgrSide]:
-    """A repmgr cluster."""
     with repmgr_cluster(bindir, folder, services=True, automatic=True) as peer, ExitStack() as stack:
         yield RepmgrSide(peer, bindir, stack)

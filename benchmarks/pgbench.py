@@ -1,4 +1,4 @@
-"""pgbench, as the application."""
+"""Runs pgbench as the application's role."""
 
 import os
 
@@ -9,7 +9,7 @@ from haop.system.programs import run
 
 
 def pgbench(endpoint: Endpoint, login: Login, *words: str, major: int, seconds: float = 300) -> str:
-    """Run it against one server, to its end; what it printed."""
+    """Run pgbench against one server and return its output."""
     tls = {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(login.ca)} if login.ca else {}
     argv = (
         str(installation(major).bindir / "pgbench"),

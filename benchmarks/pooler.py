@@ -1,9 +1,9 @@
-"""Planned switchovers and killed primaries, as 20 clients see them: through the pooler, and without it.
+"""Planned switchovers and killed primaries, as 20 clients see them with and without the pooler.
 
-All clients write in transactions of two statements, and connect again after an error. The guard replaces a killed node.
-"Defaults" is a second PgBouncer that nobody pauses, without haop's `server_login_retry`; five runs of that are enough.
-On processes; with an argument `compose` there, without pgbench and the defaults.
-pgbench ends a client at its first error, so that its own exit code tells.
+All clients write in transactions of two statements, and reconnect after an error. The guard replaces a killed node.
+"Defaults" is a second PgBouncer that is never paused and lacks haop's `server_login_retry`; it gets five runs. The
+runtime is local; the argument `compose` selects Compose, without pgbench and "defaults". pgbench aborts a client at its
+first error, so its exit code shows whether there was one.
 """
 
 import os
@@ -38,7 +38,6 @@ _DEFAULTS = "defaults"
 
 
 def main(runtime: str) -> None:
-    """Measure and print."""
     print(f"{RUNS} runs of each in turn, {_CLIENTS} clients, runtime {runtime}")
     with pooled(runtime, guard=True) as shop, ExitStack() as until:
         await_watching(shop)
@@ -53,7 +52,7 @@ def main(runtime: str) -> None:
 
 
 def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable[[], None]) -> None:
-    """The same event for each side in turn."""
+    """Measure the same event on each side in turn."""
     found: Mapping[str, list[tuple[int, float]]] = {name: [] for name in sides}
     for run in range(RUNS):
         for name, conninfo in sides.items():
@@ -77,25 +76,24 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
 
 
 def await_ready(shop: Cluster) -> None:
-    """Every standby streams, and the guard has seen it: else it would start a killed primary again."""
+    """Wait until every standby streams and the guard has seen that; otherwise it would restart a killed primary."""
     await_healthy(shop)
-    time.sleep(3)  # it looks every second
+    time.sleep(3)  # the guard probes every second
 
 
 def switch(shop: Cluster) -> None:
-    """As an operator does it."""
     succeeds((HAOP, "-C", str(shop.project.root), "switchover", "--yes"))
 
 
 def kill(shop: Cluster) -> None:
-    """Every process of the primary; the guard replaces it."""
+    """Kill the primary and wait for the guard's failover."""
     old = support.primary_of(shop)
     shop.runtime.kill(old)
     await_primary(shop, but=old)
 
 
 def with_pgbench(shop: Cluster) -> None:
-    """Each run has one switchover; an error ends a client."""
+    """Count the switchovers that pgbench survives without an error."""
     place, login = Endpoint("127.0.0.1", shop.project.spec.sidecars["pooler"].port), shop.accounts.application
     pgbench(place, login, "-i", "-q", major=shop.project.spec.postgres)
     whole = 0
@@ -112,7 +110,7 @@ def with_pgbench(shop: Cluster) -> None:
 
 @contextmanager
 def defaults(shop: Cluster) -> Iterator[str]:
-    """A second pooler beside the first one, as PgBouncer waits by default."""
+    """Run a second PgBouncer with the default `server_login_retry`, and yield its conninfo."""
     run_as, home = support.local(shop).run_as, shop.project.state / "local" / "pooler"
     other, port = home.with_name("defaults"), support.free_ports(1)
     shutil.copytree(home / "secrets", other / "secrets")

@@ -1,6 +1,6 @@
-"""What a benchmark of failovers can do to a cluster, whoever runs it; and the part that is alike for the peers.
+"""The interface of a cluster in the failover benchmark, and the base class for the peers.
 
-A *node* is a PostgreSQL server and, of a peer, the peer's own process beside it. What befalls a node befalls both.
+A *node* is a PostgreSQL server plus, for a peer, its agent process. A fault hits both.
 """
 
 import os
@@ -39,26 +39,26 @@ class Side(ABC):
     nodes: Mapping[str, Endpoint]
     admin: Login
     application: Login
-    alone = False  # whether a killed node comes back with nobody starting it
+    alone = False  # whether a killed node rejoins without an operator
 
     @abstractmethod
     def switchover(self, to: str) -> None:
-        """Make that standby the primary, by the command that operators use; return when it has ended."""
+        """Promote that standby with the side's switchover command, and wait for the command."""
 
     @abstractmethod
     def stop(self, node: str) -> None:
-        """Stop the node cleanly, as somebody would who tells nobody; return when the command has ended."""
+        """Stop the node cleanly, without notice to the failover manager, and wait for the command."""
 
     @abstractmethod
     def bring_back(self, node: str, primary: str) -> None:
-        """A node that was stopped, killed, or hung and went on: let it follow that primary, by the side's own means."""
+        """Make a stopped, killed or resumed node a standby of that primary, in the side's own way."""
 
     @abstractmethod
     def postmaster(self, node: str) -> psutil.Process:
         """The node's postmaster."""
 
     def family(self, node: str) -> list[psutil.Process]:
-        """All processes of the node, those first that could replace others."""
+        """All processes of the node, parents first, because they could restart their children."""
         postmaster = self.postmaster(node)
         return [postmaster, *postmaster.children(recursive=True)]
 
@@ -67,20 +67,20 @@ class Side(ABC):
         _signal_all(self, node, signal.SIGKILL)
 
     def hang(self, node: str) -> list[psutil.Process]:
-        """SIGSTOP to every process of the node; who got it."""
+        """SIGSTOP to every process of the node; returns those processes."""
         return _signal_all(self, node, signal.SIGSTOP)
 
     def resume(self, node: str, hung: list[psutil.Process]) -> None:
-        """Let them go on, those of them that still live."""
+        """SIGCONT to the stopped processes that still exist."""
         for process in hung:
             with suppress(psutil.NoSuchProcess):
                 process.send_signal(signal.SIGCONT)
 
     def cut(self, node: str) -> None:
-        """No byte of WAL leaves the primary any more: SIGSTOP to its senders. They end with the node."""
+        """Stop replication with SIGSTOP to the primary's WAL senders. They die with the node."""
         senders = [each for each in self.postmaster(node).children() if "walsender" in _title(each)]
         if not senders:
-            raise CommandFailed(f"{node} sends to nobody")
+            raise CommandFailed(f"{node} has no WAL sender")
         for sender in senders:
             sender.send_signal(signal.SIGSTOP)
 
@@ -89,7 +89,7 @@ class Side(ABC):
         return True
 
     def account(self, since: float) -> Mapping[str, float]:
-        """Who promoted since that wall-clock time, and where the time went: seconds of each phase.
+        """Seconds from that wall-clock time to each phase of the failover.
 
         Raises:
             Refused: it was not the side's own automatic failover, so that the repetition does not count.
@@ -110,16 +110,16 @@ class Side(ABC):
         return found[0] if len(found) == 1 and self.settled() else None
 
     def await_ready(self, seconds: float = 60.0) -> str:
-        """Wait for that.
+        """Wait for `ready`, and return the primary's name.
 
         Raises:
-            DeadlineExceeded: it was not so within so many seconds.
+            DeadlineExceeded: the cluster was not ready within `seconds`.
         """
         return wait_until(self.ready, deadline=seconds, waiting_for=f"redundancy of {self.name}", pause=0.1)
 
 
 class Peer(Side):
-    """A cluster of local processes that a peer runs: for each node an agent, in the foreground, below this process."""
+    """A cluster of local processes under another failover manager; each node's agent is a child of this process."""
 
     def __init__(self, folder: Path, bindir: Path) -> None:
         self.folder = folder
@@ -127,7 +127,6 @@ class Peer(Side):
         self.agents: dict[str, subprocess.Popen[bytes]] = {}
 
     def postmaster(self, node: str) -> psutil.Process:
-        """By the file that it writes."""
         pid = (self.folder / node / "postmaster.pid").read_text().split()[0]
         return psutil.Process(int(pid))
 
@@ -138,13 +137,13 @@ class Peer(Side):
         return list(dict.fromkeys(found))
 
     def end_agent(self, node: str) -> None:
-        """SIGTERM, as a service manager sends it, and wait for its end; no matter if it has ended."""
+        """Send SIGTERM, as a service manager does, and wait for the agent to exit; it may have exited already."""
         self.agents[node].terminate()
         self.agents[node].wait(60)
 
 
 def _signal_all(side: Side, node: str, number: signal.Signals) -> list[psutil.Process]:
-    """Signal the family; again for whom it has made meanwhile."""
+    """Signal all processes of the node, including any that are forked meanwhile."""
     sent: list[psutil.Process] = []
     family = side.family(node)
     while fresh := [each for each in family if each not in sent]:
@@ -159,10 +158,10 @@ def _signal_all(side: Side, node: str, number: signal.Signals) -> list[psutil.Pr
 
 @contextmanager
 def end_of(process: psutil.Process) -> Iterator[list[float]]:
-    """Inside, a list gets the time (monotonic clock) at which that process ends; it is there when the context ends.
+    """Yield a list that holds the monotonic time of the process's exit when the block is left.
 
     Raises:
-        CommandFailed: it had not ended half a minute after the end of the context.
+        CommandFailed: the process had not exited 30 s after the block.
     """
     ended: list[float] = []
     handle = os.pidfd_open(process.pid)
@@ -197,25 +196,25 @@ def make_application(endpoint: Endpoint, admin: Login, application: Login) -> No
 
 
 def make_table(side: Side, primary: str) -> None:
-    """The clients' table, empty."""
+    """Create or truncate the clients' table."""
     with connected(side.nodes[primary], side.application, answer_seconds=30) as connection:
         connection.execute(TABLE)
         connection.execute("TRUNCATE gaps")
 
 
 def survivors(side: Side, primary: str) -> set[int]:
-    """The numbers that the primary has."""
+    """The row numbers on the primary."""
     with connected(side.nodes[primary], side.application, answer_seconds=30) as connection:
         return {int(number) for (number,) in connection.execute("SELECT id FROM gaps")}
 
 
 def package_version(name: str) -> str:
-    """Of an installed Debian package."""
+    """The upstream version of an installed Debian package."""
     return run(("dpkg-query", "-W", "-f", "${Version}", name)).stdout.split("-")[0]
 
 
 def _title(process: psutil.Process) -> str:
-    """As PostgreSQL names its processes; "" of one that has just ended."""
+    """The process title; "" if the process has exited."""
     try:
         return " ".join(process.cmdline())
     except psutil.NoSuchProcess:

@@ -10,7 +10,6 @@ from benchmarks.timing import HAOP, in_turn, ratio, succeeds, wall
 
 
 def main() -> None:
-    """Both sides in turn."""
     print("start-up, whole processes; patronictl on the same Python as haop")
     with tempfile.TemporaryDirectory(prefix="haop-bench-") as folder:
         patronictl = same_python(Path(folder))

@@ -1,4 +1,4 @@
-"""`haop status` against `patronictl list`, of two nodes each; of nine nodes; with silent nodes."""
+"""Times `haop status` against `patronictl list` on two nodes, then with nine nodes and with silent nodes."""
 
 import socket
 from contextlib import ExitStack
@@ -12,12 +12,11 @@ from tests import support
 
 
 def status(root: Path) -> float:
-    """One `haop status`."""
     return wall((HAOP, "-C", str(root), "status"))
 
 
 def main() -> None:
-    """All sides in turn, on clusters of one PostgreSQL."""
+    """Time all sides in turn, on the same PostgreSQL version."""
     print("status, whole processes; patronictl on the same Python as haop")
     system = next(found for found in installations() if not found.wheel)
     with ExitStack() as stack:
@@ -46,7 +45,7 @@ def main() -> None:
 
 
 def silent_node(folder: Path, major: int) -> None:
-    """Nodes that are stopped or hang: on this runtime the process table tells, so that no deadline passes."""
+    """Time stopped and frozen nodes: the local runtime detects them in the process table, without a timeout."""
     cluster = support.make_project(folder / "silent", postgres=major)
     timed: dict[str, float] = {}
     with support.running(cluster):
@@ -65,7 +64,7 @@ def silent_node(folder: Path, major: int) -> None:
 
 
 def deadline(folder: Path, major: int) -> None:
-    """Nodes that accept connections and never say a word: each costs its deadline, all of them together once."""
+    """Time nodes that accept connections but never reply: their timeouts must run in parallel."""
     cluster = support.make_project(folder / "deadline", nodes=4, postgres=major)
     config = cluster.project.root / "haop.toml"
     timed: dict[str, float] = {}

@@ -1,11 +1,11 @@
-"""`haop switchover` against `repmgr standby switchover`: for how long was no write acknowledged that lasted?
+"""Compares `haop switchover` with `repmgr standby switchover` by the longest gap between surviving writes.
 
-Both commands run as whole processes, in turn, on clusters of the same PostgreSQL that commit alike (fsync on,
+Both commands run as whole processes, in turn, on clusters of the same PostgreSQL and settings (fsync on,
 asynchronous), under a drill's clients: one list of hosts, a write every 5 ms, a new connection after each error. Both
-sides are measured by the drill's own functions. What was acknowledged and is not in the new primary is lost.
+sides are measured by the drill's own functions. An acknowledged write that the new primary lacks is lost.
 
 repmgr is measured twice. With service commands, as its documentation asks for, the old primary's stop returns when it
-has stopped. Without them, repmgr's own `pg_ctl` does not wait, and repmgr looks whether it has stopped once a second.
+has stopped. Without them, repmgr's own `pg_ctl` does not wait, and repmgr polls for the shutdown once a second.
 haop's clients connect with TLS, as by its defaults, repmgr's without.
 """
 
@@ -37,12 +37,12 @@ from tests import support
 MAJOR = 15
 WARM_UP_SECONDS = 1.0
 COOL_DOWN_SECONDS = 0.5
-REPMGR_SECONDS = 1.06  # what `repmgr standby switchover` took where the peers were measured first
+REPMGR_SECONDS = 1.06  # the duration of `repmgr standby switchover` in the first measurement of the peers
 
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """Two nodes and a command that makes the other one primary; what its runs gave."""
+    """Two nodes, their switchover command, and the results of its runs."""
 
     name: str
     nodes: Mapping[str, Endpoint]
@@ -55,7 +55,7 @@ class Side:
 
 
 def main(runs: int) -> None:
-    """So many switchovers of each side in turn, there and back."""
+    """Run the switchovers of each side in turn, back and forth."""
     print(f"switchover under load, PostgreSQL {MAJOR}, {runs} runs of each in turn; fsync on, durability async")
     with support.folder() as folder, ExitStack() as stack:
         sides = [haop_side(folder / "shop", stack)]
@@ -70,7 +70,7 @@ def main(runs: int) -> None:
 
 
 def haop_side(root: Path, stack: ExitStack) -> Side:
-    """A cluster of haop's with its defaults, on local processes."""
+    """A haop cluster with its defaults, on local processes."""
     wishes = InitOptions(
         name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2)
     )
@@ -111,7 +111,7 @@ def switch(side: Side) -> None:
         wait_until(lambda: replication.replayed(link, made), deadline=30, waiting_for=f"{new} to replay {made}")
     workload = Workload(ledger, side.nodes, application)
     before = sys.getswitchinterval()
-    sys.setswitchinterval(0.0005)  # as in a drill: a thread must not keep the interpreter for a client's whole pace
+    sys.setswitchinterval(0.0005)  # as in a drill: a thread must not hold the GIL for a client's whole interval
     try:
         with workload.running():
             await_writes(ledger)
@@ -131,7 +131,6 @@ def switch(side: Side) -> None:
 
 
 def await_writes(ledger: Ledger, *, except_by: str | None = None) -> None:
-    """Wait until a write was acknowledged."""
     wait_until(
         lambda: ledger.acknowledged(except_by=except_by), deadline=60, waiting_for="an acknowledged write", pause=0.01
     )
@@ -149,7 +148,7 @@ def primary_of(side: Side) -> str | None:
 
 
 def tell(sides: list[Side]) -> None:
-    """Medians, the slowest, what was lost, and how one compares with the other."""
+    """Print the medians, the slowest run, the lost writes and the ratios."""
     for side in sides:
         show(f"{side.name}: longest write gap", side.gaps)
         show(f"{side.name}: the command", side.commands)

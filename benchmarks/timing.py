@@ -1,4 +1,4 @@
-"""Timing whole processes, and telling the outcome of a comparison."""
+"""Times whole processes and prints comparisons."""
 
 import os
 import statistics
@@ -9,21 +9,21 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 HAOP = str(Path(sys.executable).with_name("haop"))
-RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "9"))  # fewer than 7 only try out the scripts
+RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "9"))  # fewer than 7 are only a smoke test
 
 
 def wall(argv: Sequence[str], cwd: Path | None = None) -> float:
-    """Seconds that a program took from start to end; whatever it prints is thrown away."""
+    """The wall-clock seconds of a program; its output is discarded."""
     begun = time.perf_counter()
     subprocess.run(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=cwd, check=False)
     return time.perf_counter() - begun
 
 
 def succeeds(argv: Sequence[str]) -> None:
-    """Run a program once before it is timed: one that fails is quick, and would win.
+    """Check that a program succeeds before it is timed: a failing one is quick, and would win.
 
     Raises:
-        SystemExit: it failed; its last words are the message.
+        SystemExit: it failed; the message has the tail of its output.
     """
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     if done.returncode:
@@ -31,7 +31,7 @@ def succeeds(argv: Sequence[str]) -> None:
 
 
 def in_turn(sides: Mapping[str, Callable[[], float]], runs: int = RUNS) -> dict[str, float]:
-    """The median of each side, A B A B ..., after one round that does not count."""
+    """The median of each side, run A B A B ..., after one warm-up round."""
     taken: dict[str, list[float]] = {name: [] for name in sides}
     for number in range(runs + 1):
         for name, side in sides.items():
@@ -50,7 +50,7 @@ def show(name: str, values: Sequence[float]) -> None:
 
 
 def ratio(name: str, ours: float, theirs: float, at_most: float) -> None:
-    """Print how one compares with the other, and whether that is what was aimed at."""
+    """Print the ratio, and whether it meets the target."""
     value = ours / theirs
     word = "met" if value <= at_most else "MISSED"
     print(f"  ratio {name}: {value:.2f} (at most {at_most:.3g}: {word})", flush=True)

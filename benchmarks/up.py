@@ -14,7 +14,7 @@ from tests import support
 
 
 def main() -> None:
-    """Both sides in turn, with the system's PostgreSQL and its default durability (fsync on)."""
+    """Time both sides in turn, with the system's PostgreSQL and its default durability (fsync on)."""
     print("up, from nothing to streaming")
     system = next(found for found in installations() if not found.wheel)
     with support.folder() as folder:
@@ -30,7 +30,7 @@ def main() -> None:
 
 
 def haop_up(root: Path, system: Installation) -> float:
-    """Seconds of `haop up`, in a project that was just made."""
+    """The duration of `haop up` in a new project."""
     first = str(support.free_ports(2))
     subprocess.run(
         (HAOP, "init", str(root), "--runtime", "local", "--postgres", str(system.major), "--first-port", first),
@@ -45,7 +45,7 @@ def haop_up(root: Path, system: Installation) -> float:
 
 
 def bare(root: Path, system: Installation) -> float:
-    """Seconds of the commands that a person would type, checksums and locale as haop has them."""
+    """The duration of the equivalent manual commands, with haop's checksums and locale."""
     user = preflight.choose(None, root)
     root.mkdir()
     if user.switches:
@@ -109,14 +109,14 @@ def bare(root: Path, system: Installation) -> float:
 
 
 def locale(major: int) -> tuple[str, ...]:
-    """As templates/node/node.sh.j2 is rendered."""
+    """The locale options that haop's node script passes to initdb."""
     if major >= 17:
         return ("--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--locale=C")
     return ("--locale=C.UTF-8",)
 
 
 def typed(system: Installation, user: RunAs, program: str, *arguments: Path | str) -> str:
-    """What a program printed."""
+    """Run a PostgreSQL program and return its output."""
     identity = {"user": user.uid, "group": user.gid, "extra_groups": []} if user.switches else {}
     done = subprocess.run(
         (str(system.bindir / program), *map(str, arguments)),

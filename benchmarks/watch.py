@@ -1,4 +1,4 @@
-"""What a look at a healthy cluster costs: the time of `haop status`, and the processor time of `--watch`."""
+"""Measures the duration of `haop status` and the CPU use of `--watch` on a healthy cluster."""
 
 import os
 import pty
@@ -20,7 +20,7 @@ CPU_PERCENT = 3.0
 
 
 def main() -> None:
-    """Both, on each runtime; on Compose beside `docker compose ps`."""
+    """Measure both on each runtime; on Compose, also time `docker compose ps`."""
     for runtime in RUNTIMES:
         with support.folder() as folder:
             (folder / "cluster").mkdir(mode=0o755)
@@ -42,10 +42,10 @@ def main() -> None:
 
 
 def watched(root: Path) -> float:
-    """Per cent of one core that the screen and its children take, on a terminal of 100 by 50.
+    """The CPU use of `haop status --watch` and its children, in per cent of a core, on a terminal of 100 by 50.
 
     Raises:
-        SystemExit: it has ended, or has drawn nothing; either would be cheap.
+        SystemExit: the command exited or drew nothing, which would understate its cost.
     """
     ours, theirs = pty.openpty()
     argv = (HAOP, "-C", str(root), "status", "--watch")
@@ -65,7 +65,7 @@ def watched(root: Path) -> float:
 
 
 def drawn(terminal: int, seconds: float) -> bytes:
-    """All that is written to a terminal in so many seconds."""
+    """Read a terminal's output for that many seconds."""
     end, seen = time.monotonic() + seconds, b""
     while (left := end - time.monotonic()) > 0:
         if select.select([terminal], [], [], left)[0]:

@@ -1,4 +1,4 @@
-"""Writes docs/commands.md from what `haop COMMAND --help` prints, so that it cannot say anything else.
+"""Generates docs/commands.md from the output of `haop COMMAND --help`.
 
 Run it after a change to a command: .venv/bin/python docs/commands.py
 """
@@ -32,13 +32,11 @@ its meaning. The text output may change at any time.
 
 
 def main() -> int:
-    """Write the page."""
     PAGE.write_text(page(), encoding="utf-8")
     return 0
 
 
 def page() -> str:
-    """The whole page."""
     told = [*_told(typer.main.get_command(app), None, "haop")]
     rows = "\n".join(f"| [{name}](#{name.replace(' ', '-')}) | {_summary(text)} |" for name, text in told)
     sections = (f"\n## {name}\n\n```text\n{text}\n```" for name, text in told)
@@ -52,7 +50,7 @@ def _summary(text: str) -> str:
 
 def _told(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]:
     """Each command's full name and its help, a group's before those of its commands."""
-    # The terminal of whoever runs this must not show.
+    # The output must not depend on the caller's terminal.
     shape = {**command.context_settings, "terminal_width": WIDTH, "max_content_width": WIDTH, "color": False}
     context = command.context_class(command, info_name=name, parent=parent, **shape)
     text = "\n".join(line.rstrip() for line in command.get_help(context).splitlines())

@@ -1,4 +1,4 @@
-"""Writes docs/metrics.md from the metrics themselves, so that it cannot name another one.
+"""Generates docs/metrics.md from the metric definitions.
 
 Run it after a change to a metric: .venv/bin/python docs/metrics.py
 """
@@ -22,13 +22,11 @@ scrape it.
 
 
 def main() -> int:
-    """Write the page."""
     PAGE.write_text(page(), encoding="utf-8")
     return 0
 
 
 def page() -> str:
-    """The whole page."""
     rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.help} |" for metric in METRICS)
     return "\n".join([HEAD, "| metric | labels | what it says |\n|---|---|---|", *rows]) + "\n"
 

@@ -28,7 +28,7 @@ def main() -> int:
 
 
 def draw(path: Path, output: str, title: str) -> None:
-    """A picture of a terminal."""
+    """Save terminal output as an SVG file."""
     console = Console(record=True, width=WIDTH, file=StringIO(), force_terminal=True, color_system="truecolor")
     console.print(Text.from_ansi(output))
     console.save_svg(str(path), title=title)

@@ -26,7 +26,7 @@ def main(pages: list[str]) -> int | str:
 
 
 def digest(text: str) -> str:
-    """Of the words of a page; where its lines break does not count."""
+    """A hash of a page's words that ignores line breaks."""
     return hashlib.sha256(" ".join(text.split()).encode()).hexdigest()
 
 

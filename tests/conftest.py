@@ -1,4 +1,4 @@
-"""Detection of this machine's requirements, the random seed, and the fixtures that all tests share."""
+"""Checks of the test requirements, the random seed, and the shared fixtures."""
 
 import fcntl
 import gc
@@ -146,7 +146,7 @@ def other_user() -> dict[str, Any]:
 
 
 def require(major: int, runtime: str = "local") -> int:
-    """That major version on that runtime, or a skip with its reason."""
+    """Return the major version, or skip the test if the runtime lacks it."""
     if runtime != "local":
         require_compose()
     elif major not in support.available():
@@ -155,7 +155,7 @@ def require(major: int, runtime: str = "local") -> int:
 
 
 def hosts_lack() -> str | None:
-    """Why hosts cannot be simulated with namespaces, each with a Docker engine and an ssh server; or None."""
+    """Why hosts (namespaces with a Docker daemon and sshd) cannot be simulated here, or None."""
     if os.geteuid():
         return "only root can make namespaces with a network"
     missing = next((name for name in ("sshd", "unshare", "ip", "dockerd") if not shutil.which(name)), None)
@@ -163,13 +163,13 @@ def hosts_lack() -> str | None:
 
 
 def require_hosts() -> None:
-    """Skip, with the reason, where no hosts can be made."""
+    """Skip the test if hosts cannot be simulated."""
     if reason := hosts_lack():
         pytest.skip(f"several hosts: {reason}")
 
 
 def require_compose() -> None:
-    """Skip, with the reason, where containers cannot be run."""
+    """Skip the test if containers cannot be run."""
     if reason := compose_lacks():
         pytest.skip(f"Docker Compose: {reason}")
 

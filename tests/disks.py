@@ -11,12 +11,12 @@ from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 
-# Eight segments of WAL are 128 MB, and a server that had no room keeps that many until its next checkpoint.
+# Eight WAL segments take 128 MB, and a server whose disk was full keeps that many until its next checkpoint.
 _SIZE, _SMALLEST = 400 * 2**20, 50 * 2**20
 
 
 def no_disks() -> str | None:
-    """Why no file system can be made here, or None. Root in a container may have no loop devices."""
+    """Why loop devices cannot be mounted here, or None. Root in a container may have none."""
     if os.geteuid():
         return "only root makes file systems"
     with support.folder() as folder, (folder / "disk").open("wb") as file:

@@ -1,4 +1,4 @@
-"""Runs a haop command that sends itself a signal at a named point, and proves that it got there.
+"""Failure injection: runs a haop command that signals itself at a named point, and asserts that it got there.
 
 A point is "before NAME" or "after NAME". NAME is the dotted path of a function of haop, or a regular expression for
 the beginning of a step's title. "during FUNCTION" is the moment at which that function reports progress to the callback
@@ -28,7 +28,7 @@ _SECONDS = 240
 
 
 class Timer(NamedTuple):
-    """An instant, so many seconds after a point."""
+    """A delay in seconds after a failure point."""
 
     seconds: float
     since: str = START
@@ -40,8 +40,8 @@ class Timer(NamedTuple):
 def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
     """Run haop until the signal has terminated it at that point; returns its output.
 
-    With `sooner`, a `Timer`, the signal comes at that instant, and at the point at the latest: a random instant
-    cannot miss the end of the command.
+    With `sooner`, a `Timer`, the signal comes when the timer expires, or at the point if that is earlier. So a random
+    delay cannot outlast the command.
     """
     with _started(arguments, at, number, sooner) as (process, reached):
         output, _ = process.communicate(timeout=_SECONDS)
@@ -62,7 +62,7 @@ def suspended(arguments, at, *, sooner=None):
 
 
 def when_unlocked(haop, *arguments):
-    """The result of that command. Over hosts it is refused until the lock of a killed command has expired in etcd."""
+    """Run the command, retrying until the lock of a killed command has expired in etcd."""
 
     def attempt():
         done = haop(*arguments)

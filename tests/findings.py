@@ -1,4 +1,4 @@
-"""The exact outcome of a command that ends with the status: its exit code, and the findings behind it."""
+"""Assertions on the exit code of a command that reports the cluster's status, and on the findings behind it."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,7 @@ def problems(cluster):
 
 
 def assert_outcome(done, cluster, codes):
-    """The command ended degraded because of exactly these findings, or healthy if there are none.
+    """Assert that the command reported exactly these findings: exit code 3, or 0 if there are none.
 
     Its text names no codes, so they are observed again; the text must have as many warnings and errors.
     """
@@ -24,7 +24,7 @@ def assert_outcome(done, cluster, codes):
 
 
 def backup_disk(cluster, data=None):
-    """`{"backup-disk"}` if this machine has the test's repository on the file system of the data, else no code.
+    """`{"backup-disk"}` if the test's repository shares a file system with the data, else an empty set.
 
     `data` is a folder on that file system, if it is not where the runtime keeps data by default.
     """
@@ -35,7 +35,7 @@ def backup_disk(cluster, data=None):
 
 
 def assert_succeeded(command, done):
-    """A command on a local test cluster has succeeded. `doctor` has one error there: tests run without fsync."""
+    """Assert that a command on a local cluster succeeded. `doctor` reports one error, because tests disable fsync."""
     output = done.stdout if isinstance(done.stdout, str) else done.stdout.decode("latin-1")
     is_doctor = command.startswith("doctor")
     assert done.returncode == (3 if is_doctor else 0), (command, output, done.stderr)

@@ -73,12 +73,11 @@ def standby(
 def unreachable(
     name: str, reason: str, *, endpoint: Endpoint = SOMEWHERE, service: ServiceState = RUNNING, **known: Any
 ) -> Unreachable:
-    """A node that runs and does not answer; `known` are fields of `Unreachable`."""
+    """A node that runs but does not answer; `known` are fields of `Unreachable`."""
     return Unreachable(name=name, endpoint=endpoint, service=service, reason=reason, **known)
 
 
 def stopped(name: str) -> Unreachable:
-    """A node whose server does not run."""
     return unreachable(name, "stopped", service=STOPPED)
 
 
@@ -88,7 +87,6 @@ def fenced(name: str) -> Unreachable:
 
 
 def slot(name: str, *, active: bool = True, status: str = "reserved", physical: bool = True, retained: int = 0) -> Slot:
-    """A replication slot on the primary."""
     return Slot(name=name, physical=physical, active=active, wal_status=status, retained_bytes=retained)
 
 

@@ -10,7 +10,7 @@ FOLDER = Path(__file__).parents[1] / "docs" / "schemas"
 
 
 def validated(document: dict[str, Any]) -> None:
-    """Fail unless the document fits the schema that it names.
+    """Validate the document against the schema that it names.
 
     Raises:
         jsonschema.ValidationError: the document does not fit.

@@ -1,4 +1,4 @@
-"""shellcheck over every script, as it is rendered where it is a template; hadolint over every Dockerfile."""
+"""Runs shellcheck on every script (templates are rendered first) and hadolint on every Dockerfile."""
 
 import re
 import subprocess
@@ -54,7 +54,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
 
 
 def rendered(folder: Path) -> list[Path]:
-    """Each rendering of a script that differs from all others, as a file."""
+    """Write each distinct rendering of a script to a file."""
     files: dict[str, Path] = {}
     for variant, stack in stacks(folder):
         for name, text in stack.items():
@@ -73,14 +73,14 @@ def unrendered(names: Collection[str]) -> set[str]:
 
 
 def checked_in() -> list[Path]:
-    """The files that git has or would add."""
+    """The files that git tracks, and untracked files that it does not ignore."""
     argv = ("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     names = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\0")
     return [ROOT / name for name in names if (ROOT / name).is_file()]
 
 
 def is_script(path: Path) -> bool:
-    """By its suffix, or by its first line if it has none."""
+    """Whether the file is a shell script, by its suffix or else its shebang."""
     return path.suffix == ".sh" or (not path.suffix and bool(re.match(rb"#!.*\b(ba)?sh\b", path.read_bytes())))
 
 
@@ -92,7 +92,7 @@ def main() -> int:
         if missed := unrendered({"/".join(path.relative_to(folder).parts[1:]) for path in scripts}):
             sys.exit(f"not checked: {', '.join(sorted(missed))}; render it in tests/shellcheck.py")
         commands = [
-            *(("shellcheck", path) for path in scripts),  # each in the dialect of its first line
+            *(("shellcheck", path) for path in scripts),  # the shebang selects the dialect
             ("shellcheck", *(path for path in files if is_script(path) and TEMPLATES not in path.parents)),
             (hadolint, *(path for path in files if path.name == "Dockerfile")),
         ]

@@ -48,12 +48,12 @@ _COUNT = itertools.count(1)
 
 
 def available() -> list[int]:
-    """Major versions of PostgreSQL that this machine has."""
+    """The supported PostgreSQL major versions that are installed."""
     return sorted({found.major for found in installations() if found.major in POSTGRES_VERSIONS})
 
 
 def programs(major: int, run_as: RunAs, folder: Path) -> Path:
-    """Where that user can run that PostgreSQL: in place, or a copy below that folder."""
+    """A bindir that the user can run: the installed one, or a copy below `folder`."""
     found = installation(major, None)
     return found.bindir if _can_run(found.bindir, run_as) else preflight.copied(found, folder)
 
@@ -72,7 +72,7 @@ def _can_run(bindir: Path, run_as: RunAs) -> bool:
 
 
 _handed_out: set[int] = set()
-_CHANCE = random.SystemRandom()  # with SEED each test would begin with the ports of the last one
+_CHANCE = random.SystemRandom()  # unseeded: with SEED each test would start with the previous test's ports
 
 
 def free_ports(count: int, lowest: int = 20000, span: int = 3000) -> int:
@@ -103,10 +103,10 @@ def folder() -> Iterator[Path]:
 
 
 def compose_images() -> set[str]:
-    """Images that can be run in containers here: a Docker engine and Compose answer, and they need no registry.
+    """The tags of the local Docker images.
 
     Raises:
-        Refused: with what is missing.
+        Refused: Docker or Compose is unavailable.
     """
     from haop.docker import compose, engine
 
@@ -180,7 +180,7 @@ def endpoint_table(runtime: str) -> str:
 
 
 def with_free_port_of_etcd(config: str) -> str:
-    """That `haop.toml`, with other ports for the members of etcd."""
+    """The text of `haop.toml` with free ports for the etcd members."""
     return re.sub(r"(?ms)(^\[etcd\].*?^port = )\d+", rf"\g<1>{free_ports(2)}", config)
 
 
@@ -343,13 +343,13 @@ def set_aside(cluster: Cluster, node: str) -> None:
 
 
 def local(cluster: Cluster) -> LocalRuntime:
-    """The cluster's runtime, where a test needs to know that it is the local one."""
+    """The cluster's runtime, asserted to be the local one."""
     assert isinstance(cluster.runtime, LocalRuntime)
     return cluster.runtime
 
 
 def containers(cluster: Cluster) -> ComposeRuntime:
-    """The cluster's runtime, where a test needs to know that it is Compose."""
+    """The cluster's runtime, asserted to be Compose."""
     assert isinstance(cluster.runtime, ComposeRuntime)
     return cluster.runtime
 
@@ -385,7 +385,7 @@ def connect(cluster: Cluster, node: str, login: Login) -> "psycopg.Connection[tu
 
 
 def streaming(cluster: Cluster) -> StreamingEngine:
-    """The cluster's engine, where a test needs to know that it is the streaming one."""
+    """The cluster's engine, asserted to be the streaming one."""
     assert isinstance(cluster.engine, StreamingEngine)
     return cluster.engine
 
@@ -396,7 +396,7 @@ def promote_without_salvage(cluster: Cluster) -> Promotion:
 
 
 def primary_of(cluster: Cluster) -> str:
-    """The one node that accepts writes."""
+    """The name of the only primary."""
     primary = cluster.engine.observe().primary
     assert primary, "the cluster has no primary, or two"
     return primary.name

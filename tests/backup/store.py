@@ -75,7 +75,7 @@ class Store:
         return session.resource("s3", endpoint_url=self.url).Bucket(BUCKET)
 
     def contents(self, place: str) -> dict[str, bytes]:
-        """Every object in a bucket's folder, as `haop.toml` names it."""
+        """Every object below `place`, a bucket and prefix as in `haop.toml`."""
         prefix = place.removeprefix(f"{BUCKET}/")
         return {each.key: each.get()["Body"].read() for each in self.bucket.objects.filter(Prefix=f"{prefix}/")}
 

@@ -141,7 +141,7 @@ def switch_wal(cluster: Cluster) -> str:
 
 
 def time_between_commits() -> datetime:
-    """A time that is after every commit so far, and before every later one."""
+    """A timestamp after every commit so far and before every later one."""
     now = datetime.now(UTC)
     wait_until(lambda: datetime.now(UTC) > now, deadline=1, pause=0.001, waiting_for="the next microsecond")
     return now

@@ -110,7 +110,7 @@ class Served:
     url: str
     log: Path
     pid: int
-    lines: list[str] | None = None  # of the log, once the server has ended
+    lines: list[str] | None = None  # the log's content after the server has exited
 
     def browser(self) -> Browser:
         return Browser(self.url)

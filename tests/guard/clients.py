@@ -76,8 +76,6 @@ def _shutdown_socket(number: int) -> None:
 
 @dataclass
 class Clients:
-    """The clients of one test."""
-
     cluster: Cluster
     application: Client
     direct: tuple[Client, Client]  # to the initial primary: one persistent connection, one reconnecting

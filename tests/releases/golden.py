@@ -1,4 +1,4 @@
-"""The golden files: each line is a public name, and stays for ever. This program adds names, and never removes one.
+"""The golden files list public names, one a line. This program adds names and never removes one.
 
 python -m tests.releases.golden                   the names that need no server
 python -m tests.releases.golden --json local      the keys of JSON documents, from a real cluster on that runtime
@@ -23,7 +23,7 @@ def read(kind: str) -> set[str]:
 
 
 def add(kind: str, names: Iterable[str]) -> set[str]:
-    """Returns those that were new."""
+    """Add names to a golden file, and return the new ones."""
     known = read(kind)
     new = set(names) - known
     (FOLDER / f"{kind}.txt").write_text("".join(f"{name}\n" for name in sorted(known | new)))

@@ -1,4 +1,4 @@
-"""Prints, as JSON by route, what the health routes of the Django kit answer for the project in this folder."""
+"""Prints the responses of haop.django's health routes for the project in this folder, as JSON by route."""
 
 import json
 

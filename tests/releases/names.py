@@ -32,7 +32,7 @@ _COMMON = """
 database = {name = "shop", owner = "shop"}
 nodes = [{name = "db1", port = 5432}, {name = "db2", port = 5433}]
 """
-# Between them, these make haop look for every key: an optional table is read only if it is there.
+# Together these make haop read every key: an optional table is read only if it is present.
 CONFIGURATIONS = (
     _COMMON
     + """
@@ -127,14 +127,14 @@ def usage(name: str, command) -> Iterator[str]:
 
 
 def exit_codes(name: str, command) -> Iterator[str]:
-    """Those that the help documents."""
+    """The exit codes that the command's help documents."""
     text = f"{command.help}\n\n{command.epilog}".replace("\n\n\b\n  0", "\n  0")
     for paragraph in re.findall(r"(?s)Exit codes:(.*?)(?:\n\n|$)", text):
         yield from (f"{name}: {code}" for code in re.findall(r"(?:^|[,;\n])\s*(\d+) ", paragraph))
 
 
 def configuration(root) -> Iterator[str]:
-    """The keys of haop.toml that haop looks for, and the values of those that are a choice."""
+    """The keys of haop.toml that haop reads, and the allowed values of enumerated keys."""
     (table,) = {each for each in instances("type") if each.__name__ == "Table" and hasattr(each, "_take")}
     take, choice, found = table._take, table.choice, []
 
@@ -195,7 +195,7 @@ def events() -> Iterator[str]:
             yield from (word for node in action for word in literals(node))
         if function == "Event":
             yield from (word for each in call.keywords if each.arg == "action" for word in literals(each.value))
-    # The guard records a failed act as "guard" and the name of the act.
+    # The guard records a failed action as "guard" plus the action's name.
     guard = {path: tree for path, tree in SOURCES.items() if "guard" in path.relative_to(PACKAGE).parts}
     for assignment in nodes(ast.AnnAssign, guard):
         if getattr(assignment.target, "id", "") == "what" and assignment.value:
@@ -204,7 +204,7 @@ def events() -> Iterator[str]:
         if getattr(call.func, "attr", "") in {"_attempt", "report_problem"}:
             yield from (f"guard {word}" for word in literals(call.args[0]))
     yield from (f"drill {drill.command}" for drill in instances("Drill"))
-    # Names that a setting brings back.
+    # Former event names, which a setting restores.
     for module in [module for name, module in sys.modules.items() if name.startswith("haop.")]:
         yield from (former["action"] for former in vars(module).get("FORMER_EVENTS", {}).values())
 
@@ -223,7 +223,7 @@ def metrics() -> Iterator[str]:
 
 
 def kit() -> Iterator[str]:
-    """What an application names of haop.django: its modules here are public."""
+    """The public names of haop.django; the modules named here are public too."""
     settings.configure(INSTALLED_APPS=["haop.django"])
     django.setup()
     package = importlib.import_module("haop.django")

@@ -14,7 +14,7 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address
 from tests.releases.versions import FIRST, Version, append, project_of, start, usual_code
 
-# Programs select by these values, so they are names, too.
+# Scripts select by these values, so they count as public names.
 _NAMING = {".schema", ".drills[].name", ".faults[].fault", ".checks[].check"}
 _DISCARDED = {
     "node": "db1",
@@ -53,7 +53,7 @@ class Tour:
         return self.version.run(self.project, *command.split(), *arguments, code=code)
 
     def visit(self, command: str, *arguments: str, code: int | None = 0):
-        """Notes the keys of the command's documents under its name; returns the last document."""
+        """Run the command with --json, record the keys of its documents, and return the last document."""
         out = self.run(command, *arguments, "--json", code=code).out
         documents = [json.loads(text) for text in (out.splitlines() if command in {"logs", "events"} else [out])]
         self.found |= {f"{command}: {key}" for document in documents for key in keys(document)}
@@ -70,7 +70,7 @@ class Tour:
         self.visit("status", code=usual_code(self.project))
         self.visit("check", "--contents")
         (self.project / ".env").chmod(0o644)
-        self.visit("doctor", "--fix", "--yes", code=None)  # it also judges this machine
+        self.visit("doctor", "--fix", "--yes", code=None)  # its findings also depend on this machine
         if load(self.project).spec.runtime == "hosts":
             return  # no guard runs there, and the kit's documents are those of the other runtimes
         self.visit("guard status")
@@ -101,7 +101,7 @@ class Tour:
         self.visit("restart", old, "--yes", code=usual_code(self.project))
 
     def drill(self) -> None:
-        """The documents of several drills, and of the other kinds."""
+        """Collect the documents of repeated drills, other drills and `salvage list`."""
         self.visit("drill failover --repeat 2", "--yes")
         if self.version.name != FIRST:
             self.visit("drill show --rows", "last")
@@ -113,7 +113,7 @@ class Tour:
             with Receiver().running() as application:
                 url = application.url.replace("json:", "http:").rstrip("/")
                 append(self.project / "haop.toml", f'[web]\nurl = "{url}"\nread_page = "/"')
-                self.visit("drill failover", "--yes", code=None)  # the verdict on a mere page does not matter
+                self.visit("drill failover", "--yes", code=None)  # the verdict on this stub page does not matter
 
     def adopt(self) -> None:
         name, port = f"{self.project.name}-old", support.free_ports(2)
@@ -148,7 +148,7 @@ class Tour:
 
 
 def json_keys(version: Version, runtime: str) -> set[str]:
-    """The local runtime prints most documents; the others add those that only they have, or have with more keys."""
+    """The JSON keys on that runtime. The local runtime covers most documents; the others add their own."""
     with project_of(version, runtime) as project:
         tour = Tour(version, project)
         if version.name != FIRST:  # a harmless finding, so that no list of findings is empty

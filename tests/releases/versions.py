@@ -33,7 +33,7 @@ class Version:
     python: str
 
     def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.Finished:
-        """A haop command, which must end with that exit code; None allows any."""
+        """Run a haop command and assert its exit code; None allows any."""
         done = self._python("-m", "haop", *arguments, cwd=project, stdin=stdin)
         report = f"haop {' '.join(arguments)} ({self.name}) exited {done.returncode}\n{done.stdout}{done.stderr}"
         assert code in {None, done.returncode}, report
@@ -44,7 +44,7 @@ class Version:
         return json.loads(self.run(project, *arguments, "--json", code=code).out)
 
     def script(self, name: str, *arguments: str, cwd: Path):
-        """Runs a script of this folder with this version's haop; the JSON that it prints."""
+        """Run a script of this folder with this version's haop, and return its JSON output."""
         done = self._python(str(Path(__file__).with_name(name)), *arguments, cwd=cwd)
         assert done.returncode == 0, done.stdout + done.stderr
         return json.loads(done.stdout)
@@ -68,7 +68,7 @@ TODAY = Version("this checkout", CHECKOUT, sys.executable)
 
 @contextmanager
 def released(commit: str) -> Iterator[Version]:
-    """That commit, in a virtual environment that borrows the libraries of this one.
+    """Install that commit in a virtual environment that shares the libraries of this one.
 
     PYTHONPATH alone would not do: a release starts its guard with `sys.executable` and a clean environment.
     """
@@ -96,18 +96,18 @@ def start(version: Version, project: Path) -> None:
     version.run(project, "up", "--yes", code=3 if has_backups else 0)
     if has_backups:
         version.run(project, "backup")
-    if version.name == SECOND:  # on Patroni it may take a new repository for one that was emptied
+    if version.name == SECOND:  # on Patroni this release may mistake a new repository for an emptied one
         (project.with_name("backups") / "anew").unlink(missing_ok=True)
 
 
 def usual_problems(project: Path) -> set[str]:
-    """The codes that a healthy cluster of these tests has on this machine."""
+    """The finding codes that a healthy test cluster has on this machine."""
     cluster = Cluster.of(load(project))
     return backup_disk(cluster) if "backup" in cluster.project.spec.sidecars else set()
 
 
 def usual_code(project: Path) -> int:
-    """The exit code of a command that ends with the status of such a cluster."""
+    """The exit code of `haop status` for a healthy test cluster."""
     return 3 if usual_problems(project) else 0
 
 

@@ -31,7 +31,7 @@ Recorder = Callable[[dict[str, Any]], None]
 
 
 class TimeoutConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A connection with a timeout for every answer: a frozen server persistent its sockets open and never replies."""
+    """A connection with a timeout for every answer: a frozen server keeps its sockets open and never replies."""
 
     seconds = 2.0
 

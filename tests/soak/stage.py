@@ -35,7 +35,7 @@ _FULL_SECONDS = 8.0
 
 
 class Stage:
-    """A cluster and the faults that have been injected into it."""
+    """A cluster and the faults injected into it."""
 
     def __init__(self, cluster: Cluster, where: Path) -> None:
         self.cluster = cluster

@@ -1,4 +1,4 @@
-"""How long the tests on servers take on two cores. The slice is cut by these figures.
+"""Durations of the tests on servers, measured on two cores. They determine what fits into the slice.
 
 After `make matrix`: python -m tests.tiers.durations matrix.jsonl
 """
@@ -14,14 +14,14 @@ from tests.tiers import journal
 from tests.tiers.groups import group
 
 FILE = Path(__file__).with_name("durations.json")
-# For a group that was never measured, by a word of its name.
+# Defaults for a group that was never measured, by a word in its name.
 _UNKNOWN_SECONDS = {"hosts": 60, "compose": 30, "": 15}
 _SHARED = "(shared fixtures)"
 
 
 @dataclass(frozen=True)
 class Durations:
-    groups: dict  # for each group, the seconds of each case, and of what its cases share
+    groups: dict  # for each group, the seconds of each case and of the shared fixtures
 
     def of_case(self, case):
         """The seconds of a case; for one that was never measured, the median of its group."""
@@ -39,7 +39,7 @@ def load():
 
 
 def measured(entries):
-    """The longest set-up and the longest teardown of a group are taken for those of its shared fixtures."""
+    """Durations from journal entries. A group's longest setup and teardown count as its shared fixtures."""
     members = defaultdict(dict)
     for entry in entries:
         if entry["outcome"] == "passed":

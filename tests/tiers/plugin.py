@@ -55,7 +55,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 def tiers(item):
-    """The tiers that always have this case; none: it runs in `make matrix`, and in turn in the slice."""
+    """The tiers that always include this case. Without any, it runs in `make matrix` and in rotation in the slice."""
     if item.get_closest_marker("quick"):
         return {"quick"}
     given = item.callspec.params if hasattr(item, "callspec") else {}

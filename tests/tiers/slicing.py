@@ -1,4 +1,4 @@
-"""The slice: of the cases that no tier has, as many as fit into CI's time. The same for the same commit."""
+"""The slice: as many cases outside all tiers as fit into CI's time budget. Deterministic for a commit."""
 
 import re
 from pathlib import PurePosixPath
@@ -11,8 +11,8 @@ SECONDS = 330  # the sum over its cases, three of which run at a time
 def choose(cases, durations, affected_modules, turn, seconds=SECONDS):
     """Half of the time goes to the affected modules, the most affected first; the rest to all cases in rotation.
 
-    The rotation begins further on with each `turn`, so that no case waits for ever. A case that is longer than the
-    time that is left is passed over.
+    The rotation advances with each `turn`, so that every case runs eventually. A case that exceeds the remaining
+    time is skipped.
     """
     ordered = sorted(cases, key=lambda case: (group(case), case))
     affected = [
@@ -41,7 +41,7 @@ def module(case):
 
 
 def _rotated(cases, turn):
-    """Steps of the golden ratio spread the beginnings evenly, also where CI sees only some of the commits."""
+    """Rotate by steps of the golden ratio, which spread evenly even if CI runs only some commits."""
     first = int(turn * 0.6180339887 % 1 * len(cases))
     return cases[first:] + cases[:first]
 

@@ -294,7 +294,7 @@ class World:
             node.process, node.since = "rejoining", self.now
         elif node.data == STANDBY:
             if primary and not primary.wal.begins_with(node.wal):
-                self.die(node)  # refuses: it is another timeline's
+                self.die(node)  # refuses to start: its timeline has diverged
                 return
             node.process, node.follows = "up", primary.name if primary else node.follows
             node.marker = "" if primary else node.marker
@@ -350,7 +350,7 @@ class World:
         if self._reached(node):
             role = Role.PRIMARY if node.data == PRIMARY else Role.STANDBY
             fed = frozenset(n.name for n in self.nodes.values() if n.follows == node.name and self.receives(n))
-            # A receiver that is refused again and again looks like one that receives.
+            # A WAL receiver that is refused repeatedly looks like one that streams.
             asks = node.data == STANDBY and node.follows in self.nodes and self.nodes[node.follows].serves
             return Answer(node.name, self.now, role, node.timeline, receiving=asks, receivers=fed)
         if not node.runs:
@@ -481,7 +481,7 @@ class Guard:
         if self.world.doomed:
             raise Killed
 
-    # --- Acts
+    # --- Actions
 
     def _answering(self, but: frozenset[str] = frozenset()) -> list[Server]:
         found = [n for n in self.world.nodes.values() if n.name not in but and n.serves and not n.blocked]
@@ -566,7 +566,7 @@ class Guard:
         if not dead or self._others_are_gone(max(dead, key=lambda node: node.timeline), chosen):
             return False
         source = max(dead, key=lambda node: node.timeline)
-        self.step()  # in which its disk may go
+        self.step()  # its disk may fail during this step
         if source.unreadable or source.marker == "rewinding" or not source.wal.begins_with(chosen.wal):
             return False
         if chosen.wal is source.wal or source.damaged is None:

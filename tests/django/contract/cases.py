@@ -29,7 +29,7 @@ def reset_rows() -> None:
 
 
 def rows() -> dict[str, list[Any]]:
-    """Everything that both databases hold."""
+    """All rows of both databases."""
     return {
         alias: [
             sorted(Thing.objects.using(alias).values_list("pk", "name")),

@@ -22,13 +22,13 @@ class Packaged:
 
     name: str
     requirements: tuple[str, ...]
-    project: str  # the folder below this one whose files are put over what `made_by` makes
+    project: str  # subfolder whose files are copied over the project that `made_by` creates
     made_by: tuple[str, ...]
     anonymous: tuple[str, ...]
     logged_in: tuple[str, ...]
-    writing: Mapping[str, str] = field(default_factory=dict)  # GET, with the reason
-    form: tuple[str, str]  # a page with a field `name`, and the table that has the names
-    more: Mapping[str, str] = field(default_factory=dict)  # its other fields
+    writing: Mapping[str, str] = field(default_factory=dict)  # path -> why a GET writes
+    form: tuple[str, str]  # a page with a field `name`, and the table that stores it
+    more: Mapping[str, str] = field(default_factory=dict)  # the form's other fields
 
 
 WAGTAIL = Packaged(

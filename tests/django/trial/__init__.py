@@ -1,1 +1,1 @@
-"""A Django project with one view for each thing that the kit promises. Pages answer with JSON that names the node."""
+"""A Django project with one view for each feature of haop.django. Responses are JSON that names the node."""

@@ -1,4 +1,4 @@
-"""One table, which the tests make."""
+"""The model of the table `samples`, which conftest.py creates."""
 
 from django.db import models
 

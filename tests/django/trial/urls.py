@@ -1,5 +1,3 @@
-"""The trial project's URLs."""
-
 from django.urls import include, path
 
 from tests.django.trial import views

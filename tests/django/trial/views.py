@@ -1,4 +1,4 @@
-"""One view for each promise. `node` is the cluster_name of the server that answered."""
+"""One view for each feature of haop.django. `node` is the cluster_name of the server that answered."""
 
 import time
 from collections.abc import Callable
@@ -34,7 +34,7 @@ def page(request: HttpRequest) -> HttpResponse:
 
 
 def listing(request: HttpRequest) -> HttpResponse:
-    """A page that needs nothing of the kit."""
+    """A page that does not use haop.django's API."""
     return JsonResponse({"rows": list(Sample.objects.order_by("-id").values("id", "name")[:20])})
 
 
@@ -107,14 +107,14 @@ def add_atomic(request: HttpRequest) -> HttpResponse:
 
 
 def slow(request: HttpRequest) -> HttpResponse:
-    """One statement that takes a while, and says where it began."""
+    """Run one slow statement, and return the node that ran it."""
     seconds = float(request.GET["seconds"])
     row = Sample.objects.annotate(node=NODE, slept=RawSQL("pg_sleep(%s)::text", [seconds])).order_by("-id")[:1].get()
     return JsonResponse({"node": node_of(row)})
 
 
 def atomic(request: HttpRequest) -> HttpResponse:
-    """Two reads in a transaction; between them the test does something."""
+    """Two reads in a transaction, with a test barrier between them."""
     with transaction.atomic():
         before = read_samples()
         wait_for_test(request)
@@ -123,7 +123,7 @@ def atomic(request: HttpRequest) -> HttpResponse:
 
 @csrf_exempt
 def write_then_read(request: HttpRequest) -> HttpResponse:
-    """A read of a request that wrote; between them the test does something."""
+    """A write and a read, with a test barrier between them."""
     made = Sample.objects.create(name="before the fault")
     wait_for_test(request)
     return JsonResponse({"id": made.pk, "after": read_samples()})
@@ -131,7 +131,7 @@ def write_then_read(request: HttpRequest) -> HttpResponse:
 
 @csrf_exempt
 def save_and_wait(request: HttpRequest) -> HttpResponse:
-    """A write that is committed; before the answer the test does something."""
+    """A committed write, then a test barrier before the response."""
     made = Sample.objects.create(name="committed")
     wait_for_test(request)
     return JsonResponse({"id": made.pk})
@@ -202,7 +202,7 @@ def visit(request: HttpRequest) -> HttpResponse:
 
 
 def raw(request: HttpRequest) -> HttpResponse:
-    """Which server the application's own SQL reaches, and as which backend."""
+    """The node and the backend PID that raw SQL reaches on each alias."""
     found = {}
     for alias in ("default", "replica"):
         with connections[alias].cursor() as cursor:
@@ -231,7 +231,7 @@ def may_see(request: HttpRequest) -> bool:
 
 
 class Touching:
-    """Another middleware that writes: a session's, say."""
+    """A middleware that writes, as the session middleware does."""
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponse]) -> None:
         self.get_response = get_response

@@ -1,4 +1,4 @@
-"""The application of the tests: answers with what it reaches through the URLs that it was given.
+"""The tests' web application: reports which servers it reaches through its URLs.
 
 GET /        {"write": [node, mode, error], "read": [node, mode, error], "redis": reply, "environment": {...}}
 GET /healthz 200, whatever the databases do
@@ -24,8 +24,8 @@ def url(name: str) -> str | None:
 
 
 def database(name: str) -> tuple[str | None, str | None, str | None]:
-    """Which node answers (its cluster_name, else its address), whether it takes writes, or why neither is known."""
-    # Here, and untyped: the repository's own checks read this file without the image's driver.
+    """The answering node (cluster_name, else address), its read/write mode, and the connection error."""
+    # Imported late and untyped: the repository's checks read this file without the image's driver.
     import psycopg2  # type: ignore[import-untyped]
 
     try:
@@ -48,7 +48,7 @@ def database(name: str) -> tuple[str | None, str | None, str | None]:
 
 
 def redis() -> str | None:
-    """The reply to PING, or what went wrong; None where no Redis was given."""
+    """The reply to PING, or the error; None if REDIS_URL is not set."""
     try:
         target = url("REDIS_URL")
         if target is None:
@@ -71,7 +71,7 @@ def redis() -> str | None:
 
 
 def command(*words: str) -> bytes:
-    r"""A command as Redis reads it.
+    r"""Encode a command in the Redis protocol.
 
     >>> command("PING")
     b'*1\r\n$4\r\nPING\r\n'
@@ -105,5 +105,5 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # process 1 has no default action for it
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 has no default action for SIGTERM
     ThreadingHTTPServer(("", 8000), Handler).serve_forever()

@@ -11,7 +11,7 @@ from haop.model.service import Service
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Echo(Sidecar):
-    """`[echo]`."""
+    """The `[echo]` table."""
 
     name: ClassVar[str] = "echo"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
