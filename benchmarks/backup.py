@@ -66,14 +66,14 @@ def main() -> None:
         compare()
     if set(parts) == {"compare"}:
         return
-    with filled(SCALE) as (cluster, folder):
+    with pgbench_cluster(SCALE) as (cluster, folder):
         run = partial(bench, cluster, "-c", "8", "-j", "2")
         if "latency" in parts:
             Haop(cluster).back_up(full=True)
             backup_costs.latency(cluster, partial(run, "-T", "30", "-R", "200"), RUNS)
         if "archiving" in parts:
             costs = backup_costs.archiving(cluster, Barman(cluster, folder), partial(run, "-T", "12"), RUNS)
-            keep("archiving", costs)
+            record_row("archiving", costs)
 
 
 def compare() -> None:
@@ -92,16 +92,16 @@ def compare() -> None:
                 show(name, values)
         if aim:
             ratio("to the best peer", medians["haop"], min(medians["Barman"], medians["pgBackRest"]), aim)
-        keep(step, medians)
+        record_row(step, medians)
     for step in ("full", "restore"):
         print(f"\npeak memory, {step}: at a tenth of the size, and at the whole")
         peaks = {name: (*small[step][name], *values) for name, values in large[step].items()}
         for name, (tenth, whole) in peaks.items():
             print(f"  {name:44} {tenth:7.0f} MiB {whole:7.0f} MiB")
-        keep(f"memory-{step}", peaks)
+        record_row(f"memory-{step}", peaks)
 
 
-def keep(row: str, cells: Mapping[str, Cell]) -> None:
+def record_row(row: str, cells: Mapping[str, Cell]) -> None:
     """Record a table row, but only at full scale."""
     if SCALE == FULL_SCALE:
         for side, cell in cells.items():
@@ -109,7 +109,7 @@ def keep(row: str, cells: Mapping[str, Cell]) -> None:
 
 
 @contextmanager
-def filled(scale: int, **parameters: str) -> Iterator[tuple[Cluster, Path]]:
+def pgbench_cluster(scale: int, **parameters: str) -> Iterator[tuple[Cluster, Path]]:
     """A running cluster with a repository and pgbench's tables, and a folder on the same disk."""
     with support.folder() as folder:
         made = support.make_project(folder / "shop", postgres=MAJOR, parameters=_DEFAULTS | parameters)
@@ -122,7 +122,7 @@ def filled(scale: int, **parameters: str) -> Iterator[tuple[Cluster, Path]]:
 @contextmanager
 def three_sides(scale: int) -> Iterator[tuple[Cluster, Mapping[str, Side]]]:
     """All three tools archive WAL from one server. The standby is stopped, or haop would take its backups there."""
-    with filled(scale, archive_mode="on", archive_command="true") as (cluster, folder):
+    with pgbench_cluster(scale, archive_mode="on", archive_command="true") as (cluster, folder):
         (standby,) = {node.name for node in cluster.project.spec.nodes} - {support.primary_of(cluster)}
         cluster.runtime.stop(standby)
         barman = Barman(cluster, folder)

@@ -145,9 +145,11 @@ class _Peer:
 
     def _run(self, *words: str) -> None:
         process = self._start(*words)
-        said, _ = process.communicate()
+        output, _ = process.communicate()
         if process.returncode:
-            raise SystemExit(f"{self._argv[0]} {' '.join(words)} ended with code {process.returncode}: {said[-1500:]}")
+            raise SystemExit(
+                f"{self._argv[0]} {' '.join(words)} ended with code {process.returncode}: {output[-1500:]}"
+            )
 
     def discard(self) -> None:
         shutil.rmtree(self._copy)

@@ -20,7 +20,7 @@ def main() -> None:
         found = in_turn(
             {
                 "haop up: verified replication": lambda: haop_up(folder / "haop"),
-                "docker compose up --wait, written by hand": lambda: by_hand(folder / "hand"),
+                "docker compose up --wait, written by hand": lambda: plain_compose_up(folder / "hand"),
             }
         )
         ours, theirs = found.values()
@@ -44,7 +44,7 @@ def haop_up(root: Path) -> float:
     return seconds
 
 
-def by_hand(root: Path) -> float:
+def plain_compose_up(root: Path) -> float:
     """The duration of `docker compose up --wait` on a typical tutorial stack, with a health check each second."""
     root.mkdir()
     first = support.free_ports(3)

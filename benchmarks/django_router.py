@@ -33,12 +33,12 @@ from haop.cluster import Cluster
 from haop.postgres.connection import open_connection
 from haop.system.waiting import wait_until
 from tests import support
-from tests.django.conftest import TABLE, make_whole
+from tests.django.conftest import TABLE, restore_health
 from tests.django.serving import REPOSITORY, Served, served, urls
 
 READERS, PACE_SECONDS, TIMEOUT_SECONDS = 50, 0.1, 30.0
 _RATE_SECONDS, _RATE_CLIENTS = 3.0, 4
-_CALM_SECONDS, _AFTER_SECONDS = 4.0, 8.0
+_BASELINE_SECONDS, _AFTER_SECONDS = 4.0, 8.0
 _PLAIN = {"ENGINE": "django.db.backends.postgresql"}
 _WITHOUT = {"INSTALLED_APPS": ["tests.django.trial"], "MIDDLEWARE": []}
 SIDES: Mapping[str, Mapping[str, Any]] = {
@@ -103,8 +103,11 @@ def router_cost(cluster: Cluster) -> None:
 
 def environment(cluster: Cluster, side: Mapping[str, Any]) -> dict[str, str]:
     """The environment for running one side's Django project without an application server."""
-    told = {"TRIAL_DATABASES": json.dumps(side.get("databases", {})), "TRIAL_SETTINGS": json.dumps(side["settings"])}
-    return {**os.environ, **urls(cluster), **told, "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
+    variables = {
+        "TRIAL_DATABASES": json.dumps(side.get("databases", {})),
+        "TRIAL_SETTINGS": json.dumps(side["settings"]),
+    }
+    return {**os.environ, **urls(cluster), **variables, "DJANGO_SETTINGS_MODULE": "tests.django.trial.settings"}
 
 
 def request_rate(cluster: Cluster) -> None:
@@ -136,7 +139,7 @@ def one_rate(site: Served) -> float:
     """Requests per second of closed-loop clients on keep-alive connections."""
     counts, until = [0] * _RATE_CLIENTS, time.monotonic() + _RATE_SECONDS
 
-    def ask(number: int) -> None:
+    def run_client(number: int) -> None:
         link = connection(site)
         while time.monotonic() < until:
             link.request("GET", "/list")
@@ -146,7 +149,7 @@ def one_rate(site: Served) -> float:
             counts[number] += 1
         link.close()
 
-    threads = [threading.Thread(target=ask, args=(number,)) for number in range(_RATE_CLIENTS)]
+    threads = [threading.Thread(target=run_client, args=(number,)) for number in range(_RATE_CLIENTS)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -159,16 +162,16 @@ def connection(site: Served) -> http.client.HTTPConnection:
 
 
 @dataclass
-class Seen:
+class RequestLog:
     """The requests to one application: start time, latency, and status (0: no response)."""
 
     reads: list[tuple[float, float, int]] = field(default_factory=list)
     writes: list[tuple[float, float, int]] = field(default_factory=list)
     direct: list[tuple[float, float, int]] = field(default_factory=list)  # writes that bypass Django
 
-    def ask(self, site: Served, until: threading.Event, *, write: bool) -> None:
+    def run_client(self, site: Served, until: threading.Event, *, write: bool) -> None:
         """Run one client; it reconnects after an error."""
-        kept, link = (self.writes if write else self.reads), connection(site)
+        requests, link = (self.writes if write else self.reads), connection(site)
         pace = 0.01 if write else PACE_SECONDS
         while not until.wait(pace):
             begun = time.monotonic()
@@ -180,7 +183,7 @@ class Seen:
             except (OSError, http.client.HTTPException):
                 link.close()
                 status = 0
-            kept.append((begun, time.monotonic() - begun, status))
+            requests.append((begun, time.monotonic() - begun, status))
         link.close()
 
 
@@ -189,7 +192,7 @@ class Outage:
     """The figures of one outage; times are in seconds."""
 
     failed: int
-    asked: int
+    total: int
     slowest: float
     p99_normal: float
     p99_back: float | None  # seconds after the fault; None if p99 did not recover during the run
@@ -203,25 +206,25 @@ def outages(cluster: Cluster, repetitions: int) -> None:
     found: dict[str, list[Outage]] = {name: [] for name in SIDES}
     for _ in range(repetitions):
         for name, side in SIDES.items():
-            make_whole(cluster)
+            restore_health(cluster)
             found[name].append(one := outage(cluster, side))
-            print(f"  {name:8} {told(one)}", flush=True)
+            print(f"  {name:8} {summary(one)}", flush=True)
     for name, runs in found.items():
-        failed, asked = sum(run.failed for run in runs), sum(run.asked for run in runs)
-        slowest, late = max(run.slowest for run in runs), ", ".join(map(behind, runs))
-        print(f"  {name:8} {failed} of {asked} pages failed, slowest {slowest:.2f} s; saves after the database: {late}")
+        failed, total = sum(run.failed for run in runs), sum(run.total for run in runs)
+        slowest, late = max(run.slowest for run in runs), ", ".join(map(write_delay, runs))
+        print(f"  {name:8} {failed} of {total} pages failed, slowest {slowest:.2f} s; saves after the database: {late}")
         # No recovery during the run counts as infinite, so that it replaces the older figure.
         normal = max(math.inf if run.p99_back is None else run.p99_back for run in runs)
         later = [
             math.inf if None in {run.database, run.application} else run.application - run.database for run in runs
         ]
-        cells = {"failed": (failed, asked), "slowest": (slowest, normal), "writes": (min(later), max(later))}
+        cells = {"failed": (failed, total), "slowest": (slowest, normal), "writes": (min(later), max(later))}
         record("django", name, cells)
 
 
-def told(run: Outage) -> str:
+def summary(run: Outage) -> str:
     return (
-        f"{run.failed} of {run.asked} pages failed, slowest {run.slowest:.2f} s; p99 {run.p99_normal * 1000:.0f} ms, "
+        f"{run.failed} of {run.total} pages failed, slowest {run.slowest:.2f} s; p99 {run.p99_normal * 1000:.0f} ms, "
         f"normal again after {seconds(run.p99_back)}; writes: database {seconds(run.database)}, "
         f"application {seconds(run.application)}"
     )
@@ -231,7 +234,7 @@ def seconds(value: float | None) -> str:
     return "never" if value is None else f"{value:.2f} s"
 
 
-def behind(one: Outage) -> str:
+def write_delay(one: Outage) -> str:
     """The delay between the database's first write and the application's."""
     if one.database is None or one.application is None:
         return "never"
@@ -240,16 +243,18 @@ def behind(one: Outage) -> str:
 
 def outage(cluster: Cluster, side: Mapping[str, Any]) -> Outage:
     """Measure one outage: a baseline, the fault, and the recovery."""
-    seen, until = Seen(), threading.Event()
+    log, until = RequestLog(), threading.Event()
     with served(cluster, threads=READERS + 8, live="/list", **side) as site:
-        jobs = [threading.Thread(target=seen.ask, args=(site, until), kwargs={"write": False}) for _ in range(READERS)]
-        jobs += [threading.Thread(target=seen.ask, args=(site, until), kwargs={"write": True})]
-        jobs += [threading.Thread(target=write_directly, args=(cluster, seen, until))]
+        jobs = [
+            threading.Thread(target=log.run_client, args=(site, until), kwargs={"write": False}) for _ in range(READERS)
+        ]
+        jobs += [threading.Thread(target=log.run_client, args=(site, until), kwargs={"write": True})]
+        jobs += [threading.Thread(target=write_directly, args=(cluster, log, until))]
         for job in jobs:
             job.start()
         try:
-            wait_until(lambda: len(seen.reads) > 10 * READERS, deadline=60, waiting_for="pages")
-            time.sleep(_CALM_SECONDS)
+            wait_until(lambda: len(log.reads) > 10 * READERS, deadline=60, waiting_for="pages")
+            time.sleep(_BASELINE_SECONDS)
             primary = support.primary_of(cluster)
             cluster.runtime.kill(primary)
             fault = time.monotonic()
@@ -258,21 +263,21 @@ def outage(cluster: Cluster, side: Mapping[str, Any]) -> Outage:
             until.set()
             for job in jobs:
                 job.join()
-    return figures(seen, fault)
+    return figures(log, fault)
 
 
-def write_directly(cluster: Cluster, seen: Seen, until: threading.Event) -> None:
+def write_directly(cluster: Cluster, log: RequestLog, until: threading.Event) -> None:
     """Write without Django every 10 ms on one connection; reconnect if a reply takes more than a second."""
-    places = tuple(cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes)
+    endpoints = tuple(cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes)
     link = None
     while not until.wait(0.01):
         begun = time.monotonic()
         try:
             link = link or open_connection(
-                places, cluster.accounts.application, answer_seconds=1.0, target_session_attrs="read-write"
+                endpoints, cluster.accounts.application, answer_seconds=1.0, target_session_attrs="read-write"
             )
             link.execute("INSERT INTO samples (name) VALUES ('direct')")
-            seen.direct.append((begun, time.monotonic() - begun, 200))
+            log.direct.append((begun, time.monotonic() - begun, 200))
         except psycopg.Error:
             if link:
                 link.close()
@@ -281,36 +286,38 @@ def write_directly(cluster: Cluster, seen: Seen, until: threading.Event) -> None
         link.close()
 
 
-def figures(seen: Seen, fault: float) -> Outage:
+def figures(log: RequestLog, fault: float) -> Outage:
     """Compute the figures; times are relative to the fault."""
-    calm = [took for begun, took, _ in seen.reads if begun + took < fault]
-    normal = quantile(calm)
+    baseline = [took for begun, took, _ in log.reads if begun + took < fault]
+    normal = p99(baseline)
     slots: dict[int, list[float]] = {}
-    for begun, took, _ in seen.reads:
+    for begun, took, _ in log.reads:
         if begun + took >= fault:
             slots.setdefault(int((begun + took - fault) / 0.25), []).append(took)
     # Recovered: no later 0.25 s window has a p99 above both twice the baseline and 50 ms.
-    slow = [number for number, took in slots.items() if quantile(took) > max(2 * normal, 0.05)]
+    slow = [number for number, took in slots.items() if p99(took) > max(2 * normal, 0.05)]
     back = (max(slow) + 1) * 0.25 if slow else 0.0
     return Outage(
-        failed=sum(status != 200 for _, _, status in seen.reads),
-        asked=len(seen.reads),
-        slowest=max(took for _, took, _ in seen.reads),
+        failed=sum(status != 200 for _, _, status in log.reads),
+        total=len(log.reads),
+        slowest=max(took for _, took, _ in log.reads),
         p99_normal=normal,
         p99_back=back if back < _AFTER_SECONDS else None,
-        database=first(seen.direct, fault),
-        application=first(seen.writes, fault),
+        database=first_success(log.direct, fault),
+        application=first_success(log.writes, fault),
     )
 
 
-def quantile(values: list[float]) -> float:
+def p99(values: list[float]) -> float:
     """The 99th percentile."""
     return sorted(values)[min(len(values) - 1, int(len(values) * 0.99))]
 
 
-def first(kept: list[tuple[float, float, int]], fault: float) -> float | None:
+def first_success(requests: list[tuple[float, float, int]], fault: float) -> float | None:
     """Seconds from the fault to the first success of a request that began after it."""
-    return min((begun + took - fault for begun, took, status in kept if begun > fault and status == 200), default=None)
+    return min(
+        (begun + took - fault for begun, took, status in requests if begun > fault and status == 200), default=None
+    )
 
 
 if __name__ == "__main__":

@@ -42,7 +42,7 @@ def main(runs: int, faults: Sequence[str]) -> None:
 
 def compare(cluster: Cluster, fault: str, runs: int) -> None:
     """Compare each drill's reported write gap with those of two independent clients."""
-    reported, seen = [], []
+    reported, actual = [], []
     for number in range(runs):
         support.await_health(cluster)
         time.sleep(SETTLED_SECONDS)  # as between the drills of a suite
@@ -51,21 +51,24 @@ def compare(cluster: Cluster, fault: str, runs: int) -> None:
         support.sql(cluster, old, f"GRANT ALL ON gaps TO {spec.owner}", database=spec.database)
         nodes = {node.name: cluster.runtime.endpoint(node.name) for node in spec.nodes}
         order = [nodes[old], *(endpoint for name, endpoint in nodes.items() if name != old)]
-        place = conninfo(order, cluster.accounts.application, "read-write")
-        with running([(name, "often", place, number) for name in CLIENTS]) as ledger:
+        dsn = conninfo(order, cluster.accounts.application, "read-write")
+        with running([(name, "often", dsn, number) for name in CLIENTS]) as ledger:
             reported.append(float(drill(cluster, fault)["longest_write_gap_seconds"]))
         spans = [longest(ledger.acknowledged(client)) for client in CLIENTS]
-        seen.append([ended - begun for begun, ended in spans])
+        actual.append([ended - begun for begun, ended in spans])
         print(
-            f"  {fault}: reported {reported[-1]:.3f} s, independent {seen[-1][0]:.3f} s and {seen[-1][1]:.3f} s",
+            f"  {fault}: reported {reported[-1]:.3f} s, independent {actual[-1][0]:.3f} s and {actual[-1][1]:.3f} s",
             flush=True,
         )
-    right = sum(near(mine, one) for mine, (one, _) in zip(reported, seen, strict=True))
-    agreed, middle = sum(near(other, one) for one, other in seen), statistics.median(one for one, _ in seen)
+    right = sum(within_tolerance(mine, one) for mine, (one, _) in zip(reported, actual, strict=True))
+    agreed, middle = (
+        sum(within_tolerance(other, one) for one, other in actual),
+        statistics.median(one for one, _ in actual),
+    )
     print(f"{fault}: {right} of {runs} within 20 ms or 5 % (two independent clients: {agreed}); median {middle:.3f} s")
 
 
-def near(figure: float, real: float) -> bool:
+def within_tolerance(figure: float, real: float) -> bool:
     """Whether the two differ by at most 20 ms or 5 %."""
     return abs(figure - real) <= max(0.02, 0.05 * real)
 
@@ -84,19 +87,19 @@ def load(cluster: Cluster, runs: int) -> None:
     bench = partial(pgbench, nodes[primary], accounts.application, major=spec.postgres)
     bench("--initialize", "--quiet", "--scale", "10")
     for number in range(2 * runs):
-        ledger, beside = Ledger(old_primary=primary), number % 2 == 0
+        ledger, with_workload = Ledger(old_primary=primary), number % 2 == 0
         cluster.engine.await_replay(queries.make_ledger(nodes[primary], accounts.admin, spec.database, spec.owner))
         words = ("--client", "8", "--jobs", "2", "--time", str(PGBENCH_SECONDS), "--no-vacuum")
-        if beside:
+        if with_workload:
             with Workload(ledger, nodes, accounts.application).running():
                 time.sleep(1)
-                said = bench(*words)
+                output = bench(*words)
         else:
-            said = bench(*words)
-        found = re.search(r"tps = ([\d.]+)", said)
-        assert found, said
-        rates[beside].append(float(found[1]))
-        print(f"  {'with' if beside else 'without'} clients: {found[1]} transactions a second", flush=True)
+            output = bench(*words)
+        found = re.search(r"tps = ([\d.]+)", output)
+        assert found, output
+        rates[with_workload].append(float(found[1]))
+        print(f"  {'with' if with_workload else 'without'} clients: {found[1]} transactions a second", flush=True)
     share = 1 - statistics.median(rates[True]) / statistics.median(rates[False])
     print(f"a drill's clients cost pgbench {share:.1%} (at most 5 %: {'met' if share <= 0.05 else 'MISSED'})")
 

@@ -24,14 +24,16 @@ from tests.pooler.support import await_writes, clients, pooler_table
 _LOADS = {"read-1": ("-S", "-c", "1"), "read-8": ("-S", "-c", "8", "-j", "2"), "write-8": ("-c", "8", "-j", "2")}
 _SCALES = (1, 65)  # pgbench scale factors: 15 MB and 1 GB
 # PostgreSQL's defaults: with the tests' small values, a write load triggers a checkpoint every two seconds.
-_USUAL = {"max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
+_DEFAULTS = {"max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
 _MOST_ADDED_SECONDS = 0.05
 
 
 def main() -> None:
     for runtime in ("local", "compose"):
         with support.folder() as folder:
-            made = support.make_project(folder / "shop", runtime=runtime, guard=True, endpoint=True, parameters=_USUAL)
+            made = support.make_project(
+                folder / "shop", runtime=runtime, guard=True, endpoint=True, parameters=_DEFAULTS
+            )
             root = made.project.root
             if runtime == "local":
                 (root / "haop.toml").write_text((root / "haop.toml").read_text() + pooler_table(runtime))
@@ -74,17 +76,17 @@ def throughput(shop: Cluster) -> None:
     """Run pgbench three times for five seconds on each route, in turn."""
     await_ready(shop)
     spec, login = shop.project.spec, shop.accounts.application
-    ways = {
+    routes = {
         "direct": shop.runtime.endpoint(support.primary_of(shop)),
         "endpoint": address(spec, read=False, network=False),
         "pooler": Endpoint("127.0.0.1", spec.sidecars["pooler"].port),
     }
-    pgbench(ways["direct"], login, "-i", "-q", "-s", "10", major=spec.postgres)
+    pgbench(routes["direct"], login, "-i", "-q", "-s", "10", major=spec.postgres)
     for row, words in _LOADS.items():
         found = defaultdict(list)
-        for side, place in [*ways.items()] * 3:
+        for side, endpoint in [*routes.items()] * 3:
             support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # the same starting state for each run
-            rate = re.search(r"tps = ([\d.]+)", pgbench(place, login, "-n", "-T", "5", *words, major=spec.postgres))
+            rate = re.search(r"tps = ([\d.]+)", pgbench(endpoint, login, "-n", "-T", "5", *words, major=spec.postgres))
             assert rate
             found[side].append(float(rate[1]))
         medians = {side: statistics.median(values) for side, values in found.items()}
@@ -105,10 +107,10 @@ def adoption(scale: int) -> float:
         with stack.running():
             stack.sql("CREATE TABLE pooled (n int)")
             stack.compose("exec", "-T", "app", "pgbench", "-i", "-q", "-s", str(scale))
-            with clients(f"host=127.0.0.1 port={port} user=shop password=secret", 1) as at_work:
+            with clients(f"host=127.0.0.1 port={port} user=shop password=secret", 1) as writers:
                 succeeds((HAOP, "-C", str(folder), "adopt", "db", "--yes", "--first-port", str(support.free_ports(2))))
-                await_writes(at_work)
-    return at_work[0].longest
+                await_writes(writers)
+    return writers[0].longest
 
 
 if __name__ == "__main__":

@@ -34,7 +34,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks import gaps, side
-from benchmarks.failover_table import Run, record_figures, tell
+from benchmarks.failover_table import Run, print_tables, record_figures
 from benchmarks.haop_side import MAJOR, haop_side
 from benchmarks.peer_pgaf import pgaf_side
 from benchmarks.peers import patroni_side, repmgr_side
@@ -82,35 +82,35 @@ def main() -> None:
     parser.add_argument("--sides", nargs="+", choices=openers, default=list(openers))
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
     parser.add_argument("--into", type=Path, help="append to this file, a line of JSON each; what is there counts, too")
-    asked = parser.parse_args()
-    runs = kept(asked.into) if asked.into else []
+    options = parser.parse_args()
+    runs = load_runs(options.into) if options.into else []
     install()
     begun = time.monotonic()
-    cells, given_up = [cell for _ in range(asked.runs) for cell in asked.cells], []
-    for name in asked.sides:
-        found = measured(name, openers[name], cells, asked.into)
+    cells, abandoned = [cell for _ in range(options.runs) for cell in options.cells], []
+    for name in options.sides:
+        found = measured(name, openers[name], cells, options.into)
         if len(found) < len(cells):
-            given_up.append(f"{name} after {len(found)} of {len(cells)} repetitions")
+            abandoned.append(f"{name} after {len(found)} of {len(cells)} repetitions")
         runs += found
-    tell(runs)
+    print_tables(runs)
     record_figures(runs)
-    print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {asked.runs} repetitions of each cell")
-    if given_up:
-        raise SystemExit(f"given up: {', '.join(given_up)}")
+    print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {options.runs} repetitions of each cell")
+    if abandoned:
+        raise SystemExit(f"given up: {', '.join(abandoned)}")
 
 
-def keep(run: Run, path: Path) -> None:
+def save_run(run: Run, path: Path) -> None:
     """Append a repetition to that file."""
     with path.open("a") as file:
         file.write(json.dumps({**run._asdict(), "account": dict(run.account)}) + "\n")
 
 
-def kept(path: Path) -> list[Run]:
+def load_runs(path: Path) -> list[Run]:
     """Load the repetitions of an interrupted run. Creates the file first, so that a wrong path fails early."""
     try:
         path.open("a").close()
         rows = [json.loads(line) for line in path.read_text().splitlines()]
-        return [Run(**{**row, "seen": gaps.Seen(*row["seen"]) if row["seen"] else None}) for row in rows]
+        return [Run(**{**row, "seen": gaps.ClientFigures(*row["seen"]) if row["seen"] else None}) for row in rows]
     except OSError as error:
         raise SystemExit(f"cannot use {path}: {error.strerror}; give --into another file") from None
     except (ValueError, TypeError, KeyError):
@@ -140,7 +140,7 @@ def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None)
                         run = repeat(one, cell, first=_NUMBERS * (len(found) + 1))
                         found.append(run)
                         if into:
-                            keep(run, into)
+                            save_run(run, into)
                         print(run.line, flush=True)
                         if run.failed:
                             failures += 1
@@ -168,7 +168,7 @@ def once(one: Side, cell: str, first: int) -> Run:
         fault_at, wall = time.monotonic(), time.time()
         hung, ended = [], None
         if cell == "stop":
-            with side.end_of(one.postmaster(old)) as ends:
+            with side.exit_time(one.postmaster(old)) as ends:
                 one.stop(old)
                 command = time.monotonic() - fault_at
             [ended] = ends
@@ -186,16 +186,16 @@ def once(one: Side, cell: str, first: int) -> Run:
             command = time.monotonic() - fault_at
         promoted_at = ledger.await_first(gaps.WRITER, one.nodes[new].port, seconds=RECOVERY_SECONDS)
         time.sleep(COOL_DOWN_SECONDS)
-        whole_at = watch_resumed(one, old, hung) if cell == "hang" else None
-    begun = fault_at if one.alone else time.monotonic()
+        redundant_at = watch_resumed(one, old, hung) if cell == "hang" else None
+    begun = fault_at if one.rejoins_itself else time.monotonic()
     if cell != "switchover":
-        one.bring_back(old, new)
+        one.rejoin(old, new)
     primary = one.await_ready(REDUNDANCY_SECONDS)
-    redundant = (whole_at or time.monotonic()) - begun
+    redundant = (redundant_at or time.monotonic()) - begun
     if primary != new:
         raise Refused(f"{primary} was primary in the end, after {new} had acknowledged writes")
-    seen = gaps.seen(ledger, side.survivors(one, primary), one.nodes[old].port, promoted_at)
-    account = {} if cell == "switchover" else dict(one.account(wall))
+    seen = gaps.client_figures(ledger, side.survivors(one, primary), one.nodes[old].port, promoted_at)
+    account = {} if cell == "switchover" else dict(one.failover_phases(wall))
     return Run(
         one.name,
         one.version,
@@ -212,12 +212,12 @@ def once(one: Side, cell: str, first: int) -> Run:
 def watch_resumed(one: Side, node: str, hung: list[psutil.Process]) -> float | None:
     """Resume the node while clients keep running. Returns when redundancy was restored, if the side rejoins itself."""
     one.resume(node, hung)
-    end, whole_at = time.monotonic() + WATCH_SECONDS, None
-    if one.alone:
+    end, redundant_at = time.monotonic() + WATCH_SECONDS, None
+    if one.rejoins_itself:
         one.await_ready(REDUNDANCY_SECONDS)
-        whole_at = time.monotonic()
+        redundant_at = time.monotonic()
     time.sleep(max(0.0, end - time.monotonic()))
-    return whole_at
+    return redundant_at
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import psutil
 
 from benchmarks.figures import TABLES, Cell, record
-from benchmarks.gaps import Seen
+from benchmarks.gaps import ClientFigures
 from benchmarks.haop_side import MAJOR
 from haop.postgres.binaries import installation
 from haop.system import programs
@@ -22,7 +22,7 @@ class Run(NamedTuple):
     version: str
     cell: str
     failed: str | None = None  # the reason, if the repetition failed
-    seen: Seen | None = None
+    seen: ClientFigures | None = None
     command: float | None = None  # the duration of the fault injection or of the command
     after_end: float | None = None  # clean stop: from the postmaster's exit to the next acknowledged write
     after_fault: float | None = None
@@ -46,21 +46,21 @@ class Run(NamedTuple):
 Figure = Callable[[Run], float | None]
 
 
-def tell(runs: Sequence[Run]) -> None:
+def print_tables(runs: Sequence[Run]) -> None:
     """Print all tables, the hardware and the versions."""
     names = list(dict.fromkeys(run.side for run in runs))
     of = {name: [run for run in runs if run.side == name] for name in names}
     print("\n" + machine(runs) + "\n")
     print("Seconds: median (slowest).\n")
     _head(names)
-    for cell, told in (
+    for cell, label in (
         ("switchover", "planned switchover"),
         ("stop", "clean stop"),
         ("kill", "SIGKILL"),
         ("hang", "hang, resumed later"),
         ("cut", "SIGKILL, the stream cut before"),
     ):
-        _row(f"write gap: {told}", names, of, {cell}, _write_gap)
+        _row(f"write gap: {label}", names, of, {cell}, _write_gap)
     _row("clean stop, from the postmaster's end", names, of, {"stop"}, lambda run: run.after_end)
     _row("clean stop, the command", names, of, {"stop"}, lambda run: run.command)
     _row("switchover, the command", names, of, {"switchover"}, lambda run: run.command)
@@ -87,7 +87,7 @@ def tell(runs: Sequence[Run]) -> None:
     for each in runs:
         if each.failed:
             print(f"- {each.side}, {each.cell}: {each.failed}")
-    _accounts(of)
+    _print_phases(of)
 
 
 def record_figures(runs: Sequence[Run]) -> None:
@@ -138,8 +138,8 @@ def _head(names: Sequence[str]) -> None:
     print("|---" * (len(names) + 1) + "|")
 
 
-def _row(told: str, names: Sequence[str], of: Mapping[str, Sequence[Run]], cells: set[str], figure: Figure) -> None:
-    print(f"| {told} | " + " | ".join(_spread(map(figure, _runs(of[name], cells))) for name in names) + " |")
+def _row(label: str, names: Sequence[str], of: Mapping[str, Sequence[Run]], cells: set[str], figure: Figure) -> None:
+    print(f"| {label} | " + " | ".join(_spread(map(figure, _runs(of[name], cells))) for name in names) + " |")
 
 
 def _spread(values: Iterable[float | None]) -> str:
@@ -148,7 +148,11 @@ def _spread(values: Iterable[float | None]) -> str:
 
 
 def _counts(
-    told: str, names: Sequence[str], of: Mapping[str, Sequence[Run]], cells: set[str], count: Callable[[Seen], int]
+    label: str,
+    names: Sequence[str],
+    of: Mapping[str, Sequence[Run]],
+    cells: set[str],
+    count: Callable[[ClientFigures], int],
 ) -> None:
     """Print a row of counts: the total, the worst repetition, and all acknowledged writes."""
     shown = []
@@ -158,24 +162,24 @@ def _counts(
         total = sum(count(each) for each in seen)
         at_most = f" (at most {most})" if total else ""
         shown.append(f"{total}{at_most} of {sum(each.acknowledged for each in seen)}" if seen else "–")
-    print(f"| {told} | " + " | ".join(shown) + " |")
+    print(f"| {label} | " + " | ".join(shown) + " |")
 
 
 def _runs(runs: Sequence[Run], cells: set[str]) -> list[Run]:
     return [run for run in runs if run.cell in cells]
 
 
-def _accounts(of: Mapping[str, Sequence[Run]]) -> None:
+def _print_phases(of: Mapping[str, Sequence[Run]]) -> None:
     """Print the phases of haop's failovers, as medians of seconds since the fault."""
     for name, runs in of.items():
         for cell in dict.fromkeys(run.cell for run in runs):
             accounts = [run.account for run in runs if run.cell == cell and run.account]
             if accounts:
                 words = dict.fromkeys(word for account in accounts for word in account)
-                told = {word: [account[word] for account in accounts if word in account] for word in words}
+                by_phase = {word: [account[word] for account in accounts if word in account] for word in words}
                 after = [run.after_fault for run in runs if run.cell == cell and run.after_fault is not None]
                 print(
                     f"- {name}, {cell}, seconds after the fault: "
-                    + ", ".join(f"{word} {statistics.median(values):.3f}" for word, values in told.items())
+                    + ", ".join(f"{word} {statistics.median(values):.3f}" for word, values in by_phase.items())
                     + f", first acknowledged write {statistics.median(after):.3f}"
                 )

@@ -27,17 +27,17 @@ def main() -> None:
     parser.add_argument("runs", nargs="?", type=int, default=10)
     parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
-    asked = parser.parse_args()
+    options = parser.parse_args()
     print(f"haop drill failover, PostgreSQL {MAJOR}, with a guard, fsync on, durability async; median (slowest)\n")
     print("| runtime | fault | recovered | writes failed for | reads failed for | redundancy back after | lost |")
     print("|---" * 7 + "|")
-    for runtime in asked.runtimes:
+    for runtime in options.runtimes:
         with support.folder() as folder:
             (folder / "cluster").mkdir(mode=0o755)
             with haop_side(runtime, folder / "cluster") as side:
                 # Processes on loopback have no network that could be cut.
-                for fault in (each for each in asked.faults if (runtime, each) != ("local", "partition")):
-                    reports = [drill(side.cluster.project.root, fault) for _ in range(asked.runs)]
+                for fault in (each for each in options.faults if (runtime, each) != ("local", "partition")):
+                    reports = [drill(side.cluster.project.root, fault) for _ in range(options.runs)]
                     print(f"| {runtime} | {fault} | " + " | ".join(cells(reports)) + " |", flush=True)
 
 
@@ -51,8 +51,8 @@ def drill(root: Path, fault: str) -> Report:
         haop(root, "drill", "heal")
         haop(root, "up")
         return {}
-    told = ", ".join(f"{name} {report[name]}" for name in (*FIGURES, "lost_writes", "reasons"))
-    print(f"  {fault}: {report['verdict']}, {told}", file=sys.stderr)
+    summary = ", ".join(f"{name} {report[name]}" for name in (*FIGURES, "lost_writes", "reasons"))
+    print(f"  {fault}: {report['verdict']}, {summary}", file=sys.stderr)
     return report
 
 

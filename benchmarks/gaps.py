@@ -72,19 +72,19 @@ def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int) -
     no two clients write the same number.
     """
     order = [nodes[old], *(endpoint for name, endpoint in nodes.items() if name != old)]
-    asked = [
+    specs = [
         (WRITER, "write", conninfo(order, login, "read-write"), first),
         (READER, "read", conninfo(order, login, "any"), 0),
         (READER_OF_STANDBYS, "read", conninfo(order, login, "prefer-standby"), 0),
         (KEPT, "kept", conninfo(order[:1], login, "any"), first + 1_000_000),
         (NEW, "new", conninfo(order[:1], login, "any"), first + 2_000_000),
     ]
-    with running(asked) as ledger:
+    with running(specs) as ledger:
         yield ledger
 
 
 @contextmanager
-def running(asked: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
+def running(specs: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
     """Run clients during the block; each is a name, a kind, a conninfo and its first row number."""
     ledger = Ledger()
     argv = (sys.executable, "-m", "benchmarks.clients")
@@ -94,11 +94,11 @@ def running(asked: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
         listener = threading.Thread(target=_listen, args=(process.stdout, ledger))
         listener.start()
         try:
-            process.stdin.write(json.dumps(asked) + "\n")
+            process.stdin.write(json.dumps(specs) + "\n")
             process.stdin.flush()
-            everyone = {client for client, *_ in asked}
+            names = {client for client, *_ in specs}
             wait_until(
-                lambda: everyone == {each.client for each in ledger.acknowledged()},
+                lambda: names == {each.client for each in ledger.acknowledged()},
                 deadline=30,
                 waiting_for="an answer to each client",
             )
@@ -124,7 +124,7 @@ def _listen(lines: Iterator[str], ledger: Ledger) -> None:
         ledger.attempts.append(Attempt(*json.loads(line)))
 
 
-class Seen(NamedTuple):
+class ClientFigures(NamedTuple):
     """What the clients measured in one repetition: seconds, and numbers of writes."""
 
     write_gap: float  # the longest time between two acknowledged writes, even if they were lost later
@@ -138,7 +138,7 @@ class Seen(NamedTuple):
     late: int  # all writes that the old primary acknowledged after that
 
 
-def seen(ledger: Ledger, survivors: Collection[int], old_port: int, promoted_at: float) -> Seen:
+def client_figures(ledger: Ledger, survivors: Collection[int], old_port: int, promoted_at: float) -> ClientFigures:
     """Compute a repetition's figures from the clients' attempts and the surviving primary's rows.
 
     Raises:
@@ -149,7 +149,7 @@ def seen(ledger: Ledger, survivors: Collection[int], old_port: int, promoted_at:
     late = [each for each in writes if each.port == old_port and each.ended > promoted_at and each.begun > promoted_at]
     write_gap = longest(ledger.acknowledged(WRITER))
     read_gap, standby_read_gap = (longest(ledger.acknowledged(client)) for client in (READER, READER_OF_STANDBYS))
-    return Seen(
+    return ClientFigures(
         write_gap=write_gap[1] - write_gap[0],
         last_before=write_gap[0],
         first_after=write_gap[1],

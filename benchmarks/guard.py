@@ -38,17 +38,17 @@ def main() -> None:
     parser.add_argument("minutes", nargs="?", type=float, default=10)
     parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=list(RUNTIMES))
     parser.add_argument("--idle", action="store_true", help="no pgbench: the load may come from benchmarks.load")
-    asked = parser.parse_args()
-    print(f"the guard, PostgreSQL {MAJOR}, {psutil.cpu_count()} cores, {asked.minutes:g} minutes for each row")
+    options = parser.parse_args()
+    print(f"the guard, PostgreSQL {MAJOR}, {psutil.cpu_count()} cores, {options.minutes:g} minutes for each row")
     print("| side | while | CPU, of one core | memory, at most | failovers | aim |")
     print("|---|---|---|---|---|---|")
-    for runtime in asked.runtimes:
+    for runtime in options.runtimes:
         with support.folder() as folder:
             (folder / "cluster").mkdir(mode=0o755)
             with haop_side(runtime, folder / "cluster") as side:
-                watch_idle(side, asked.minutes * 60)
-                if not asked.idle:
-                    watch_busy(side, asked.minutes * 60)
+                watch_idle(side, options.minutes * 60)
+                if not options.idle:
+                    watch_busy(side, options.minutes * 60)
 
 
 def watch_idle(side: HaopSide, seconds: float) -> None:
@@ -66,8 +66,8 @@ def watch_busy(side: HaopSide, seconds: float) -> None:
     """The guard of a cluster under pgbench."""
     bench(side, "--initialize", "--quiet", "--scale", str(SCALE), seconds=300)
     load = ("--client", str(CLIENTS), "--jobs", str(THREADS), "--time", f"{seconds:.0f}")
-    loaded, said = observed(side, lambda: bench(side, *load, seconds=seconds))
-    rate = next(float(line.split()[2]) for line in said.splitlines() if line.startswith("tps"))
+    loaded, output = observed(side, lambda: bench(side, *load, seconds=seconds))
+    rate = next(float(line.split()[2]) for line in output.splitlines() if line.startswith("tps"))
     show(side, f"pgbench, {rate:.0f} transactions a second", loaded, met=True)
     record("footprint", side.cluster.project.spec.runtime, {"false": loaded.failovers})
 

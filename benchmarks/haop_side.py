@@ -29,7 +29,7 @@ _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[
 class HaopSide(Side):
     """Two nodes on local processes or in containers, and one guard on the host."""
 
-    alone = True
+    rejoins_itself = True
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -46,7 +46,7 @@ class HaopSide(Side):
         """Stop through the runtime, without notice to the guard: `docker stop`, or SIGINT to the postmaster."""
         self.cluster.runtime.stop(node)
 
-    def bring_back(self, node: str, primary: str) -> None:
+    def rejoin(self, node: str, primary: str) -> None:
         """Nothing to do: the guard rejoins the node."""
 
     def postmaster(self, node: str) -> psutil.Process:
@@ -79,9 +79,9 @@ class HaopSide(Side):
 
     def settled(self) -> bool:
         """Whether the guard is running and idle."""
-        return guard_says(self.cluster.project).get("doing") == "watches"
+        return guard_state(self.cluster.project).get("doing") == "watches"
 
-    def account(self, since: float) -> Mapping[str, float]:
+    def failover_phases(self, since: float) -> Mapping[str, float]:
         """The phases of the guard's failover, from its audit event.
 
         Raises:
@@ -105,7 +105,7 @@ def phases(detail: str) -> dict[str, float]:
     return {found["event"]: float(found["seconds"]) for found in _PHASE.finditer(detail)}
 
 
-def guard_says(project: Project) -> dict[str, object]:
+def guard_state(project: Project) -> dict[str, object]:
     """The content of the guard's state file; empty if there is none."""
     try:
         return dict(json.loads((project.state / "guard" / "state.json").read_text()))
@@ -141,10 +141,10 @@ def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
         HaopError: it did not come up.
     """
     name = f"shop-{os.getpid()}-bench"
-    wishes = InitOptions(
+    init_options = InitOptions(
         name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
     )
-    cluster = Cluster.of(initialise(folder / "shop", wishes).project)
+    cluster = Cluster.of(initialise(folder / "shop", init_options).project)
     root = cluster.project.root
     try:
         haop(root, "up")

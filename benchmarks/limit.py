@@ -41,8 +41,8 @@ def main(runs: int) -> None:
     again: list[float] = []
     lost = 0
     with support.folder() as folder:
-        wishes = InitOptions(name="shop", runtime="local", database="shop", first_port=support.free_ports(2))
-        made = Cluster.of(initialise(folder / "shop", wishes).project)
+        init_options = InitOptions(name="shop", runtime="local", database="shop", first_port=support.free_ports(2))
+        made = Cluster.of(initialise(folder / "shop", init_options).project)
         with support.running(made) as cluster:
             for _ in range(runs):
                 report = drill(cluster.project.root)

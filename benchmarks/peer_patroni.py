@@ -65,7 +65,7 @@ def patroni_cluster(bindir: Path, workdir: Path, nodes: int = 2, *, cache: Path 
     users = {role: {"username": f"ha_{role}", "password": secrets.token_urlsafe()} for role in ROLES}
     files = _write_configurations(folder, bindir.absolute(), client_port, ports, users)
     with ExitStack() as stack:
-        stack.callback(end_leftovers, folder)
+        stack.callback(kill_leftovers, folder)
         store = stack.enter_context(running_agent(_etcd_argv(etcd, client_port, peer_port), folder / "etcd.log"))
         _await(lambda: _get(client_port, "/health").get("health") == "true", "etcd", store)
         agents = {}
@@ -143,8 +143,8 @@ def _run(*argv: str, **options: Any) -> None:
         subprocess.run(argv, capture_output=True, text=True, check=True, **options)
     except (OSError, subprocess.SubprocessError) as error:
         hint = "what the nodes use must be in folders that every user can enter, as below /var/tmp"
-        last_words = getattr(error, "stderr", str(error))[-500:].strip()
-        raise CommandFailed(f"{' '.join(argv)} failed: {last_words}", hint=hint) from error
+        stderr_tail = getattr(error, "stderr", str(error))[-500:].strip()
+        raise CommandFailed(f"{' '.join(argv)} failed: {stderr_tail}", hint=hint) from error
 
 
 def free_ports(count: int) -> list[int]:
@@ -249,7 +249,7 @@ def is_complete(port: int, nodes: int) -> bool:
     return states == ["leader running", *["replica streaming"] * (nodes - 1)]
 
 
-def end_leftovers(folder: Path) -> None:
+def kill_leftovers(folder: Path) -> None:
     """Kill the remains of a cluster: every process whose HOME is its folder."""
     for number in (signal.SIGQUIT, signal.SIGKILL):  # PostgreSQL's backends exit with their postmaster
         everything = psutil.process_iter(["environ"])

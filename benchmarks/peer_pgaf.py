@@ -12,7 +12,7 @@ from typing import Any
 
 import psutil
 
-from benchmarks.peer_patroni import HOST, end_leftovers, free_ports, running_agent
+from benchmarks.peer_patroni import HOST, free_ports, kill_leftovers, running_agent
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.errors import ConnectionFailed, Refused
 from haop.model.service import Endpoint
@@ -96,9 +96,9 @@ class PgafSide(Peer):
 
     def stop(self, node: str) -> None:
         """Stop the node's pg_autoctl, as a service manager does; that stops PostgreSQL."""
-        self.end_agent(node)
+        self.stop_agent(node)
 
-    def bring_back(self, node: str, primary: str) -> None:
+    def rejoin(self, node: str, primary: str) -> None:
         """Restart the node's pg_autoctl if it has exited."""
         if self.agents[node].poll() is not None:
             self.start(node)
@@ -108,7 +108,7 @@ class PgafSide(Peer):
         with connected(self._monitor, Trusted(user="postgres", password="", database="pg_auto_failover")) as link:
             return link.execute(_SETTLED).fetchone() == (True,)
 
-    def end_everything(self) -> None:
+    def kill_all(self) -> None:
         """SIGKILL to all nodes and the monitor: their process titles overwrite the HOME that `kill_leftovers` reads."""
         for agent in self.agents.values():
             if agent.poll() is None:
@@ -151,10 +151,10 @@ def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
     if run_as.switches:
         os.chown(folder, run_as.uid, run_as.gid)
     with ExitStack() as stack:
-        stack.callback(end_leftovers, folder)
+        stack.callback(kill_leftovers, folder)
         side = PgafSide(folder, bindir, run_as, stack)
         try:
             side.make()
             yield side
         finally:
-            side.end_everything()
+            side.kill_all()

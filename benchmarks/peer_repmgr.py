@@ -14,7 +14,7 @@ from pathlib import Path
 
 from psycopg import sql
 
-from benchmarks.peer_patroni import HOST, end_leftovers, free_ports
+from benchmarks.peer_patroni import HOST, free_ports, kill_leftovers
 from haop.errors import Refused
 from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
@@ -97,7 +97,7 @@ def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: boo
         raise Refused(f"there is no repmgr in {bindir}", hint="apt-get install postgresql-15-repmgr")
     peer = _prepared(bindir, folder, services=services, automatic=automatic)
     with ExitStack() as stack:
-        stack.callback(end_leftovers, folder)
+        stack.callback(kill_leftovers, folder)
         _first_node(peer, folder, automatic=automatic)
         _second_node(peer)
         yield peer

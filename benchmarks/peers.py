@@ -38,9 +38,9 @@ class PatroniSide(Peer):
 
     def stop(self, node: str) -> None:
         """Stop the node's Patroni, as a service manager does; that stops PostgreSQL."""
-        self.end_agent(node)
+        self.stop_agent(node)
 
-    def bring_back(self, node: str, primary: str) -> None:
+    def rejoin(self, node: str, primary: str) -> None:
         """Restart the node's Patroni if it has exited."""
         if self.agents[node].poll() is not None:
             self.agents[node] = self._peer.start(node)
@@ -84,16 +84,16 @@ class RepmgrSide(Peer):
 
     def stop(self, node: str) -> None:
         """Stop the node's repmgrd, then run `pg_ctl stop`."""
-        self.end_agent(node)
+        self.stop_agent(node)
         self._stop_server(node)
 
-    def bring_back(self, node: str, primary: str) -> None:
+    def rejoin(self, node: str, primary: str) -> None:
         """Stop the node if it still runs, run `repmgr node rejoin` with a rewind, and start its repmgrd.
 
         pg_rewind reads the timeline from the new primary's control file, so a checkpoint must come first.
         """
         if self.agents[node].poll() is None:
-            self.end_agent(node)
+            self.stop_agent(node)
             self._stop_server(node)
         to = self.nodes[primary]
         with connected(to, self.admin, answer_seconds=60) as connection:

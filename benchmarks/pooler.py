@@ -59,10 +59,10 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
             if name == _DEFAULTS and run >= 5:
                 continue
             await_ready(shop)
-            with clients(conninfo, _CLIENTS) as at_work:
+            with clients(conninfo, _CLIENTS) as writers:
                 event()
-                await_writes(at_work)
-            found[name].append((sum(len(c.errors) for c in at_work), max(c.longest for c in at_work)))
+                await_writes(writers)
+            found[name].append((sum(len(c.errors) for c in writers), max(c.longest for c in writers)))
     print(f"\n{title}: errors of all clients, and the longest time until a transaction succeeded")
     for name, runs in found.items():
         errors, longest = [each for each, _ in runs], [each for _, each in runs]
@@ -94,18 +94,18 @@ def kill(shop: Cluster) -> None:
 
 def with_pgbench(shop: Cluster) -> None:
     """Count the switchovers that pgbench survives without an error."""
-    place, login = Endpoint("127.0.0.1", shop.project.spec.sidecars["pooler"].port), shop.accounts.application
-    pgbench(place, login, "-i", "-q", major=shop.project.spec.postgres)
-    whole = 0
+    endpoint, login = Endpoint("127.0.0.1", shop.project.spec.sidecars["pooler"].port), shop.accounts.application
+    pgbench(endpoint, login, "-i", "-q", major=shop.project.spec.postgres)
+    clean_runs = 0
     for _ in range(RUNS):
         await_healthy(shop)
         with subprocess.Popen((HAOP, "-C", str(shop.project.root), "switchover", "--yes"), stdout=subprocess.DEVNULL):
             try:
-                pgbench(place, login, "-n", "-c", str(_CLIENTS), "-T", "6", major=shop.project.spec.postgres)
-                whole += 1
+                pgbench(endpoint, login, "-n", "-c", str(_CLIENTS), "-T", "6", major=shop.project.spec.postgres)
+                clean_runs += 1
             except HaopError as error:
                 print(f"  {error.message}")
-    print(f"\npgbench through the pooler: {whole} of {RUNS} switchovers without an error")
+    print(f"\npgbench through the pooler: {clean_runs} of {RUNS} switchovers without an error")
 
 
 @contextmanager

@@ -39,7 +39,7 @@ class Side(ABC):
     nodes: Mapping[str, Endpoint]
     admin: Login
     application: Login
-    alone = False  # whether a killed node rejoins without an operator
+    rejoins_itself = False  # whether a killed node rejoins without an operator
 
     @abstractmethod
     def switchover(self, to: str) -> None:
@@ -50,14 +50,14 @@ class Side(ABC):
         """Stop the node cleanly, without notice to the failover manager, and wait for the command."""
 
     @abstractmethod
-    def bring_back(self, node: str, primary: str) -> None:
+    def rejoin(self, node: str, primary: str) -> None:
         """Make a stopped, killed or resumed node a standby of that primary, in the side's own way."""
 
     @abstractmethod
     def postmaster(self, node: str) -> psutil.Process:
         """The node's postmaster."""
 
-    def family(self, node: str) -> list[psutil.Process]:
+    def processes(self, node: str) -> list[psutil.Process]:
         """All processes of the node, parents first, because they could restart their children."""
         postmaster = self.postmaster(node)
         return [postmaster, *postmaster.children(recursive=True)]
@@ -88,7 +88,7 @@ class Side(ABC):
         """Whether all of the side's own processes are ready for the next fault, once a standby streams."""
         return True
 
-    def account(self, since: float) -> Mapping[str, float]:
+    def failover_phases(self, since: float) -> Mapping[str, float]:
         """Seconds from that wall-clock time to each phase of the failover.
 
         Raises:
@@ -130,13 +130,13 @@ class Peer(Side):
         pid = (self.folder / node / "postmaster.pid").read_text().split()[0]
         return psutil.Process(int(pid))
 
-    def family(self, node: str) -> list[psutil.Process]:
+    def processes(self, node: str) -> list[psutil.Process]:
         """The agent and its children, the postmaster and its children, each once."""
         agent = psutil.Process(self.agents[node].pid)
-        found = [agent, *agent.children(recursive=True), *super().family(node)]
+        found = [agent, *agent.children(recursive=True), *super().processes(node)]
         return list(dict.fromkeys(found))
 
-    def end_agent(self, node: str) -> None:
+    def stop_agent(self, node: str) -> None:
         """Send SIGTERM, as a service manager does, and wait for the agent to exit; it may have exited already."""
         self.agents[node].terminate()
         self.agents[node].wait(60)
@@ -145,19 +145,19 @@ class Peer(Side):
 def _signal_all(side: Side, node: str, number: signal.Signals) -> list[psutil.Process]:
     """Signal all processes of the node, including any that are forked meanwhile."""
     sent: list[psutil.Process] = []
-    family = side.family(node)
-    while fresh := [each for each in family if each not in sent]:
+    processes = side.processes(node)
+    while fresh := [each for each in processes if each not in sent]:
         for process in fresh:
             with suppress(psutil.NoSuchProcess):
                 process.send_signal(number)
         sent += fresh
         if number is not signal.SIGKILL:
-            family = side.family(node)
+            processes = side.processes(node)
     return sent
 
 
 @contextmanager
-def end_of(process: psutil.Process) -> Iterator[list[float]]:
+def exit_time(process: psutil.Process) -> Iterator[list[float]]:
     """Yield a list that holds the monotonic time of the process's exit when the block is left.
 
     Raises:

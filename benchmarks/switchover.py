@@ -66,15 +66,15 @@ def main(runs: int) -> None:
         for _ in range(runs):
             for side in sides:
                 switch(side)
-    tell(sides)
+    print_results(sides)
 
 
 def haop_side(root: Path, stack: ExitStack) -> Side:
     """A haop cluster with its defaults, on local processes."""
-    wishes = InitOptions(
+    init_options = InitOptions(
         name="shop", runtime="local", postgres=MAJOR, database="shop", first_port=support.free_ports(2)
     )
-    cluster = stack.enter_context(support.running(Cluster.of(initialise(root, wishes).project)))
+    cluster = stack.enter_context(support.running(Cluster.of(initialise(root, init_options).project)))
     nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
 
     def switchover(to: str) -> None:
@@ -95,9 +95,9 @@ def repmgr_side(folder: Path, stack: ExitStack, *, services: bool) -> Side:
         Refused: it is not installed.
     """
     name = "repmgr, service commands" if services else "repmgr, its own pg_ctl"
-    place = "repmgr-services" if services else "repmgr"
-    (folder / place).mkdir()
-    peer = stack.enter_context(repmgr_cluster(installation(MAJOR).bindir, folder / place, services=services))
+    subfolder = "repmgr-services" if services else "repmgr"
+    (folder / subfolder).mkdir()
+    peer = stack.enter_context(repmgr_cluster(installation(MAJOR).bindir, folder / subfolder, services=services))
     return Side(name, peer.nodes, peer.admin, peer.application, peer.switchover)
 
 
@@ -147,7 +147,7 @@ def primary_of(side: Side) -> str | None:
     return found[0] if len(found) == 1 else None
 
 
-def tell(sides: list[Side]) -> None:
+def print_results(sides: list[Side]) -> None:
     """Print the medians, the slowest run, the lost writes and the ratios."""
     for side in sides:
         show(f"{side.name}: longest write gap", side.gaps)

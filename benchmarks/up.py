@@ -52,7 +52,7 @@ def bare(root: Path, system: Installation) -> float:
         shutil.chown(root, user.uid, user.gid)
     one, port = root / "one", support.free_ports(2)
     begun = time.perf_counter()
-    typed(
+    run_program(
         system,
         user,
         "initdb",
@@ -67,8 +67,10 @@ def bare(root: Path, system: Installation) -> float:
         "--locale=C.UTF-8",
     )
     settings = "-c unix_socket_directories= -c listen_addresses=127.0.0.1"
-    typed(system, user, "pg_ctl", "-D", one, "-l", root / "log1", "-w", "-o", f"{settings} -c port={port}", "start")
-    typed(
+    run_program(
+        system, user, "pg_ctl", "-D", one, "-l", root / "log1", "-w", "-o", f"{settings} -c port={port}", "start"
+    )
+    run_program(
         system,
         user,
         "pg_basebackup",
@@ -83,7 +85,7 @@ def bare(root: Path, system: Installation) -> float:
         "-d",
         f"host=127.0.0.1 port={port} user=postgres",
     )
-    typed(
+    run_program(
         system,
         user,
         "pg_ctl",
@@ -97,13 +99,13 @@ def bare(root: Path, system: Installation) -> float:
         "start",
     )
     state = "SELECT state FROM pg_stat_replication"
-    while "streaming" not in typed(
+    while "streaming" not in run_program(
         system, user, "psql", "-XAtd", f"host=127.0.0.1 port={port} user=postgres", "-c", state
     ):
         time.sleep(0.01)
     seconds = time.perf_counter() - begun
     for data in (root / "two", one):
-        typed(system, user, "pg_ctl", "-D", data, "-m", "immediate", "stop")
+        run_program(system, user, "pg_ctl", "-D", data, "-m", "immediate", "stop")
     shutil.rmtree(root)
     return seconds
 
@@ -115,7 +117,7 @@ def locale(major: int) -> tuple[str, ...]:
     return ("--locale=C.UTF-8",)
 
 
-def typed(system: Installation, user: RunAs, program: str, *arguments: Path | str) -> str:
+def run_program(system: Installation, user: RunAs, program: str, *arguments: Path | str) -> str:
     """Run a PostgreSQL program and return its output."""
     identity = {"user": user.uid, "group": user.gid, "extra_groups": []} if user.switches else {}
     done = subprocess.run(

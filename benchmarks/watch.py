@@ -35,13 +35,13 @@ def main() -> None:
                 for argv in programs.values():
                     succeeds(argv)
                 found = in_turn({name: partial(wall, argv) for name, argv in programs.items()})
-                percent = watched(root)
+                percent = watch_cpu_percent(root)
                 record("footprint", runtime, {"status": found["haop status"], "screen": percent})
                 word = "met" if percent < CPU_PERCENT else "MISSED"
                 print(f"  haop status --watch: {percent:.1f} % of a core (under {CPU_PERCENT:g}: {word})", flush=True)
 
 
-def watched(root: Path) -> float:
+def watch_cpu_percent(root: Path) -> float:
     """The CPU use of `haop status --watch` and its children, in per cent of a core, on a terminal of 100 by 50.
 
     Raises:
@@ -52,10 +52,10 @@ def watched(root: Path) -> float:
     environment = {**os.environ, "TERM": "xterm", "COLUMNS": "100", "LINES": "50"}
     with subprocess.Popen(argv, stdin=theirs, stdout=theirs, stderr=subprocess.STDOUT, env=environment) as screen:
         try:
-            drawn(ours, SETTLE_SECONDS)
+            read_terminal(ours, SETTLE_SECONDS)
             process = psutil.Process(screen.pid)
             before = sum(process.cpu_times()[:4])
-            if b"streaming" not in drawn(ours, SECONDS) or screen.poll() is not None:
+            if b"streaming" not in read_terminal(ours, SECONDS) or screen.poll() is not None:
                 raise SystemExit("haop status --watch does not show the cluster")
             return 100 * (sum(process.cpu_times()[:4]) - before) / SECONDS
         finally:
@@ -64,13 +64,13 @@ def watched(root: Path) -> float:
             os.close(theirs)
 
 
-def drawn(terminal: int, seconds: float) -> bytes:
+def read_terminal(terminal: int, seconds: float) -> bytes:
     """Read a terminal's output for that many seconds."""
-    end, seen = time.monotonic() + seconds, b""
+    end, output = time.monotonic() + seconds, b""
     while (left := end - time.monotonic()) > 0:
         if select.select([terminal], [], [], left)[0]:
-            seen += os.read(terminal, 65536)
-    return seen
+            output += os.read(terminal, 65536)
+    return output
 
 
 if __name__ == "__main__":

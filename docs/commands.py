@@ -37,9 +37,9 @@ def main() -> int:
 
 
 def page() -> str:
-    told = [*_told(typer.main.get_command(app), None, "haop")]
-    rows = "\n".join(f"| [{name}](#{name.replace(' ', '-')}) | {_summary(text)} |" for name, text in told)
-    sections = (f"\n## {name}\n\n```text\n{text}\n```" for name, text in told)
+    helps = [*_help_texts(typer.main.get_command(app), None, "haop")]
+    rows = "\n".join(f"| [{name}](#{name.replace(' ', '-')}) | {_summary(text)} |" for name, text in helps)
+    sections = (f"\n## {name}\n\n```text\n{text}\n```" for name, text in helps)
     return "\n".join([HEAD, "| command | what it does |\n|---|---|", rows, *sections]) + "\n"
 
 
@@ -48,7 +48,7 @@ def _summary(text: str) -> str:
     return " ".join(text.split("\n\n")[1].split())
 
 
-def _told(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]:
+def _help_texts(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]:
     """Each command's full name and its help, a group's before those of its commands."""
     # The output must not depend on the caller's terminal.
     shape = {**command.context_settings, "terminal_width": WIDTH, "max_content_width": WIDTH, "color": False}
@@ -57,7 +57,7 @@ def _told(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]:
     yield context.command_path, re.sub(r"\n{3,}", "\n\n", text).strip()
     for child, below in getattr(command, "commands", {}).items():
         if not below.hidden:
-            yield from _told(below, context, child)
+            yield from _help_texts(below, context, child)
 
 
 if __name__ == "__main__":

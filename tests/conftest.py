@@ -57,17 +57,17 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_report_header() -> list[str]:
-    here = support.available()
+    here = support.installed_majors()
     lines = [f"haop: seed {SEED} (SEED={SEED} repeats it), PostgreSQL here: {', '.join(map(str, here)) or 'none'}"]
     lines += [f"haop: skipping what needs PostgreSQL {major}: it is not here" for major in MAJORS if major not in here]
     lacking = {f"postgres{major}" for major in MAJORS if major not in here}
-    if reason := compose_lacks():
+    if reason := compose_skip_reason():
         lines.append(f"haop: skipping what needs Docker Compose: {reason}")
         lacking.add("compose")
-    if reason := hosts_lack():
+    if reason := hosts_skip_reason():
         lines.append(f"haop: skipping what needs several hosts: {reason}")
         lacking.add("hosts")
-    if reason := other_users_lack():
+    if reason := other_users_skip_reason():
         lines.append(f"haop: skipping what another user runs: {reason}")
         lacking.add("other-users")
     if missing := lacking & REQUIRED:
@@ -106,7 +106,7 @@ def _seeded() -> None:
 
 
 @cache
-def compose_lacks() -> str | None:
+def compose_skip_reason() -> str | None:
     """Why containers cannot be run here, or None."""
     try:
         here = support.compose_images()
@@ -119,7 +119,7 @@ def compose_lacks() -> str | None:
 
 
 @cache
-def other_users_lack() -> str | None:
+def other_users_skip_reason() -> str | None:
     """Why another user cannot run haop from here, or None."""
     if os.geteuid() != 0:
         return "only root can become another user"
@@ -140,7 +140,7 @@ def as_nobody() -> dict[str, Any]:
 @pytest.fixture
 def other_user() -> dict[str, Any]:
     """Arguments of `subprocess.run` for another user; skips, with the reason, if that user cannot run haop."""
-    if reason := other_users_lack():
+    if reason := other_users_skip_reason():
         pytest.skip(reason)
     return as_nobody()
 
@@ -149,28 +149,28 @@ def require(major: int, runtime: str = "local") -> int:
     """Return the major version, or skip the test if the runtime lacks it."""
     if runtime != "local":
         require_compose()
-    elif major not in support.available():
+    elif major not in support.installed_majors():
         pytest.skip(f"PostgreSQL {major} is not on this machine")
     return major
 
 
-def hosts_lack() -> str | None:
+def hosts_skip_reason() -> str | None:
     """Why hosts (namespaces with a Docker daemon and sshd) cannot be simulated here, or None."""
     if os.geteuid():
         return "only root can make namespaces with a network"
     missing = next((name for name in ("sshd", "unshare", "ip", "dockerd") if not shutil.which(name)), None)
-    return f"{missing} is not installed" if missing else compose_lacks()
+    return f"{missing} is not installed" if missing else compose_skip_reason()
 
 
 def require_hosts() -> None:
     """Skip the test if hosts cannot be simulated."""
-    if reason := hosts_lack():
+    if reason := hosts_skip_reason():
         pytest.skip(f"several hosts: {reason}")
 
 
 def require_compose() -> None:
     """Skip the test if containers cannot be run."""
-    if reason := compose_lacks():
+    if reason := compose_skip_reason():
         pytest.skip(f"Docker Compose: {reason}")
 
 
@@ -208,7 +208,7 @@ def default_ports() -> Iterator[None]:
 
 
 @pytest.fixture
-def no_engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def no_docker(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Makes Docker unreachable. Its client library leaks a socket that it could not connect."""
     warnings.filterwarnings("ignore", "unclosed <socket", ResourceWarning)  # until pytest resets it, after this test
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent.sock")
@@ -226,14 +226,14 @@ def wheel(wanted: str, python: str, where: Path) -> Path:
     return file
 
 
-Haop = Callable[..., support.Finished]
+Haop = Callable[..., support.CommandResult]
 
 
 @pytest.fixture
 def haop(folder: Path) -> Haop:
     """Runs a haop command in the test's folder, within this process: `haop("-C", "shop", "status")`."""
 
-    def run(*arguments: str, answer: str | None = None) -> support.Finished:
+    def run(*arguments: str, answer: str | None = None) -> support.CommandResult:
         before = Path.cwd()
         os.chdir(folder)
         try:
@@ -242,6 +242,6 @@ def haop(folder: Path) -> Haop:
             os.chdir(before)
         if done.exception and not isinstance(done.exception, SystemExit):
             raise done.exception
-        return support.Finished(done.exit_code, done.stdout, done.stderr)
+        return support.CommandResult(done.exit_code, done.stdout, done.stderr)
 
     return run

@@ -15,7 +15,7 @@ from tests import support
 _SIZE, _SMALLEST = 400 * 2**20, 50 * 2**20
 
 
-def no_disks() -> str | None:
+def skip_reason() -> str | None:
     """Why loop devices cannot be mounted here, or None. Root in a container may have none."""
     if os.geteuid():
         return "only root makes file systems"
@@ -34,7 +34,7 @@ def small_disks(cluster: Cluster, nodes: Sequence[str], folder: Path) -> Iterato
     with ExitStack() as made:
         for node in nodes:
             made.enter_context(_small_disk(cluster, node, folder / f"disk-{node}"))
-        made.callback(support.end, cluster)
+        made.callback(support.destroy, cluster)
         yield
 
 
@@ -117,13 +117,13 @@ def small_project(runtime: str, folder: Path) -> Iterator[Cluster]:
             local.mkdir(parents=True)
             _run("mount", "--bind", str(data), str(local))
             made.callback(unmount, local)
-        made.callback(support.end, cluster)
+        made.callback(support.destroy, cluster)
         yield cluster
 
 
 def fill(cluster: Cluster, node: str) -> None:
     """Fill the node's disk to the last block: a file system that refuses a large file may still accept small ones."""
-    support.by_hand(
+    support.run_shell_on_node(
         cluster,
         node,
         'cat /dev/zero >"$PGDATA.filler" 2>/dev/null || true; n=0; '
@@ -131,9 +131,9 @@ def fill(cluster: Cluster, node: str) -> None:
     )
 
 
-def clear(cluster: Cluster, node: str) -> None:
+def remove_filler(cluster: Cluster, node: str) -> None:
     """Remove the files that `fill` wrote."""
-    support.by_hand(cluster, node, 'rm -f "$PGDATA".filler*')
+    support.run_shell_on_node(cluster, node, 'rm -f "$PGDATA".filler*')
 
 
 def fill_folder(folder: Path) -> list[Path]:

@@ -47,12 +47,12 @@ QUICK = {"fsync": "off", "max_wal_size": "64MB", "min_wal_size": "32MB", "shared
 _COUNT = itertools.count(1)
 
 
-def available() -> list[int]:
+def installed_majors() -> list[int]:
     """The supported PostgreSQL major versions that are installed."""
     return sorted({found.major for found in installations() if found.major in POSTGRES_VERSIONS})
 
 
-def programs(major: int, run_as: RunAs, folder: Path) -> Path:
+def runnable_bindir(major: int, run_as: RunAs, folder: Path) -> Path:
     """A bindir that the user can run: the installed one, or a copy below `folder`."""
     found = installation(major, None)
     return found.bindir if _can_run(found.bindir, run_as) else preflight.copied(found, folder)
@@ -72,7 +72,7 @@ def _can_run(bindir: Path, run_as: RunAs) -> bool:
 
 
 _handed_out: set[int] = set()
-_CHANCE = random.SystemRandom()  # unseeded: with SEED each test would start with the previous test's ports
+_RANDOM = random.SystemRandom()  # unseeded: with SEED each test would start with the previous test's ports
 
 
 def free_ports(count: int, lowest: int = 20000, span: int = 3000) -> int:
@@ -83,7 +83,7 @@ def free_ports(count: int, lowest: int = 20000, span: int = 3000) -> int:
     """
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 4
     for _ in range(200):
-        first = lowest + worker * span + _CHANCE.randrange(span - count)
+        first = lowest + worker * span + _RANDOM.randrange(span - count)
         ports = range(first, first + count)
         if _handed_out.isdisjoint(ports) and not any(port_holder(port) for port in ports):
             _handed_out.update(ports)
@@ -139,7 +139,7 @@ def make_project(
     # Container and network names are global to the machine; SEED would give two clusters the same number.
     name = "shop" if runtime == "local" else f"shop-{os.getpid()}-{next(_COUNT)}"
     first = free_ports(nodes, 11000, 500) if runtime == "hosts" else free_ports(nodes + 1)
-    wishes = InitOptions(
+    init_options = InitOptions(
         name=name,
         nodes=nodes,
         postgres=postgres or (PATRONI_POSTGRES if runtime == "hosts" else None),
@@ -150,7 +150,7 @@ def make_project(
         engine="patroni" if runtime == "hosts" else "streaming",
         first_port=None if hosts else first,
     )
-    root = initialise(where, wishes).project.root
+    root = initialise(where, init_options).project.root
     config = root / "haop.toml"
     # A drill's verdict must not depend on how busy this machine is.
     text = re.sub(r'^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text(), flags=re.MULTILINE)
@@ -186,16 +186,16 @@ def with_free_port_of_etcd(config: str) -> str:
 
 PATRONI_POSTGRES = 17  # one image for all tests: each takes half a minute to build
 # Characters that are special in password files, URLs, redis.conf and connection strings.
-AWKWARD = ":\\@/%\\:"
+SPECIAL_CHARACTERS = ":\\@/%\\:"
 
 
-def awkward_passwords(root: Path) -> None:
+def add_special_characters(root: Path) -> None:
     """Append characters that need escaping to each password in `.env`."""
     env = root / ".env"
-    env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.*$", lambda line: line[0] + AWKWARD, env.read_text()))
+    env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.*$", lambda line: line[0] + SPECIAL_CHARACTERS, env.read_text()))
 
 
-class Stopping(Unseen):
+class StopNodeAtStep(Unseen):
     """Stops a node during `up`, as a late stop request from a command that was just killed would."""
 
     def __init__(self, cluster: Cluster, step: str, node: str | None = None) -> None:
@@ -213,7 +213,7 @@ class Stopping(Unseen):
         return super().step(title)
 
 
-def _log_in_quickly(cluster: Cluster) -> None:
+def _use_cheap_scram(cluster: Cluster) -> None:
     """Use one SCRAM iteration instead of 4096, which would take a sixth of the tests' CPU time."""
     if cluster.project.spec.postgres >= 16:
         with connected(cluster.runtime.endpoint(primary_of(cluster)), cluster.accounts.admin) as link:
@@ -229,16 +229,16 @@ def running(cluster: Cluster) -> Iterator[Cluster]:
     """Start and verify the cluster. Its logs are printed on failure, and its processes are killed afterwards."""
     try:
         up(cluster, Quiet())
-        _log_in_quickly(cluster)
+        _use_cheap_scram(cluster)
         yield cluster
     except BaseException:
         print_logs(cluster)
         raise
     finally:
-        end(cluster)
+        destroy(cluster)
 
 
-def end(cluster: Cluster) -> None:
+def destroy(cluster: Cluster) -> None:
     """Kill every process of the cluster, its guard first; remove its containers and volumes."""
     process.stop(cluster.project)
     crash(cluster)
@@ -257,7 +257,7 @@ def crash(cluster: Cluster) -> None:
         cluster.runtime.kill(name)
 
 
-def by_hand(cluster: Cluster, node: str, script: str) -> str:
+def run_shell_on_node(cluster: Cluster, node: str, script: str) -> str:
     """Run a shell script as the servers' user, with PGDATA set, bypassing haop; returns its output."""
     if isinstance(cluster.runtime, LocalRuntime):
         environment = {
@@ -290,7 +290,7 @@ def by_hand(cluster: Cluster, node: str, script: str) -> str:
 
 
 @contextmanager
-def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
+def started_outside_haop(cluster: Cluster, node: str) -> Iterator[None]:
     """Start PostgreSQL on a fenced node's data, bypassing haop. It runs until haop or the test stops it."""
     before = """
         sed -i "/^include 'FENCED by haop/d" "$PGDATA/postgresql.auto.conf"
@@ -298,7 +298,7 @@ def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
     """
     if isinstance(cluster.runtime, LocalRuntime):
         options = run(("cat", str(cluster.project.state / "local" / node / "data" / "postmaster.opts"))).stdout.strip()
-        by_hand(cluster, node, f'{before}\nsetsid {options} </dev/null >"$PGDATA.log" 2>&1 &')
+        run_shell_on_node(cluster, node, f'{before}\nsetsid {options} </dev/null >"$PGDATA.log" 2>&1 &')
         yield  # destroying the cluster stops this server
         return
     compose, name = containers(cluster), f"by-hand-{os.getpid()}-{next(_COUNT)}"
@@ -329,16 +329,16 @@ def started_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
         run(("docker", "rm", "--force", name))
 
 
-def give_to_servers(cluster: Cluster) -> None:
+def chown_to_server_user(cluster: Cluster) -> None:
     """Give the files that a test has created in the nodes' folders to the servers' user, as haop does."""
     home, run_as = cluster.project.state / "local", local(cluster).run_as
     for path in (home, *home.rglob("*")):
         os.chown(path, run_as.uid, run_as.gid, follow_symlinks=False)
 
 
-def set_aside(cluster: Cluster, node: str) -> None:
+def delete_data(cluster: Cluster, node: str) -> None:
     """Delete a stopped node's data directory and its fence marker."""
-    by_hand(cluster, node, 'rm -rf "$PGDATA" "$PGDATA.fence"')
+    run_shell_on_node(cluster, node, 'rm -rf "$PGDATA" "$PGDATA.fence"')
     assert not streaming(cluster).data.holds(node, PurePosixPath("PG_VERSION"))
 
 
@@ -425,8 +425,8 @@ def cut_stream(cluster: Cluster, standby: str) -> None:
     """Stop the standby's WAL receiver; the standby keeps running."""
     sql(cluster, standby, "ALTER SYSTEM SET primary_conninfo = ''")
     sql(cluster, standby, "SELECT pg_reload_conf()")
-    alone = "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"
-    wait_until(lambda: sql(cluster, standby, alone), deadline=20, waiting_for=f"{standby}'s stream to end")
+    no_receiver = "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"
+    wait_until(lambda: sql(cluster, standby, no_receiver), deadline=20, waiting_for=f"{standby}'s stream to end")
 
 
 def processes_in(where: Path) -> list[str]:
@@ -444,7 +444,7 @@ def processes_in(where: Path) -> list[str]:
 
 
 @dataclass(frozen=True)
-class Finished:
+class CommandResult:
     """The exit code and the output of a command."""
 
     code: int

@@ -93,7 +93,7 @@ def remove(stack):
         compose(stack, "down", "--volumes", "--timeout", "0")
     finally:
         for cluster in clusters(stack):
-            support.end(cluster)
+            support.destroy(cluster)
     mine = f"label=com.docker.compose.project={stack.name}"
     for volume in docker("volume", "ls", "--quiet", "--filter", mine).split():
         docker("volume", "rm", volume)

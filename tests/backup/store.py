@@ -20,13 +20,13 @@ _SKEW = timedelta(minutes=15)  # Amazon's limit
 class Store:
     """The S3 server.
 
-    `fault` is an HTTP status to return, `clock_ahead` is the server's clock skew, and `keeps` denies DELETE requests.
+    `fault` is an HTTP status to return, `clock_ahead` the clock skew; `denies_delete` refuses DELETE requests.
     """
 
     def __init__(self, host: str) -> None:
         self.fault: int | None = None
         self.clock_ahead = timedelta()
-        self.keeps = False
+        self.denies_delete = False
         self.requests = 0
         self._moto = DomainDispatcherApplication(create_backend_app)
         self._server = make_server(host, 0, self._answer, threaded=True)
@@ -35,7 +35,7 @@ class Store:
     def _answer(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
         self.requests += 1
         refusal = f"{self.fault} InternalError" if self.fault else self._refusal(environ)
-        if self.keeps and environ["REQUEST_METHOD"] == "DELETE":
+        if self.denies_delete and environ["REQUEST_METHOD"] == "DELETE":
             refusal = "403 AccessDenied"
         if refusal:
             environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
@@ -74,9 +74,9 @@ class Store:
         session = boto3.Session(KEY_ID, KEY, region_name="us-east-1")
         return session.resource("s3", endpoint_url=self.url).Bucket(BUCKET)
 
-    def contents(self, place: str) -> dict[str, bytes]:
-        """Every object below `place`, a bucket and prefix as in `haop.toml`."""
-        prefix = place.removeprefix(f"{BUCKET}/")
+    def contents(self, location: str) -> dict[str, bytes]:
+        """Every object below `location`, a bucket and prefix as in `haop.toml`."""
+        prefix = location.removeprefix(f"{BUCKET}/")
         return {each.key: each.get()["Body"].read() for each in self.bucket.objects.filter(Prefix=f"{prefix}/")}
 
     @contextmanager
@@ -89,7 +89,7 @@ class Store:
             bucket.Versioning().enable()
             yield self
         finally:
-            self.fault, self.clock_ahead, self.keeps = None, timedelta(), False
+            self.fault, self.clock_ahead, self.denies_delete = None, timedelta(), False
             self.bucket.object_versions.delete()  # moto keeps objects for the lifetime of the process
             self.bucket.delete()
             self._server.shutdown()

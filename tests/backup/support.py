@@ -60,7 +60,7 @@ def cleaned_up(root: Path) -> Iterator[Cluster]:
         support.print_logs(cluster)
         raise
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
 
 
 def second_project(cluster: Cluster, repository: Path | None = None):

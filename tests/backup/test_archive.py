@@ -128,14 +128,14 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(standby)  # otherwise the standby has the lost WAL, and the primary refuses to start
     shop.runtime.kill(primary)
-    support.by_hand(shop, primary, 'cp -a "$PGDATA" "$PGDATA.old"')
+    support.run_shell_on_node(shop, primary, 'cp -a "$PGDATA" "$PGDATA.old"')
     shop.runtime.start(shop.services()[primary])
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
     write(shop, 400, 400)
     await_archived(shop)
     shop.runtime.kill(primary)
     before = {*repository(shop).glob("abandoned/*")}
-    support.by_hand(shop, primary, 'rm -rf "$PGDATA"; mv "$PGDATA.old" "$PGDATA"')
+    support.run_shell_on_node(shop, primary, 'rm -rf "$PGDATA"; mv "$PGDATA.old" "$PGDATA"')
     shop.runtime.start(shop.services()[primary])
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
     write(shop, 401, 401)

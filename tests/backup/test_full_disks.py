@@ -25,13 +25,13 @@ from tests.backup.support import (
     write,
 )
 from tests.conftest import Haop
-from tests.disks import clear, fill, fill_folder, no_disks, small_disks, small_folder
+from tests.disks import fill, fill_folder, remove_filler, skip_reason, small_disks, small_folder
 from tests.support import Quiet
 
 
 @pytest.fixture(autouse=True)
 def _disks() -> None:
-    if problem := no_disks():
+    if problem := skip_reason():
         pytest.skip(problem)
 
 
@@ -108,7 +108,7 @@ def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, h
             fill(cluster, "db1")
             done = haop("-C", str(cluster.project.root), "restore", "--latest", "--yes")
             assert (done.code, "free some space" in done.err) == (1, True), done.err
-            clear(cluster, "db1")
+            remove_filler(cluster, "db1")
             up(cluster, Quiet())  # the primary exits if it needed a new segment meanwhile
             write(cluster, 11, 12)
             assert rows(cluster) == {*range(1, 13)}

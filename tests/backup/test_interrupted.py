@@ -31,7 +31,7 @@ def shared(runtime: str) -> Iterator[Cluster]:
 def restore_leftovers(cluster: Cluster) -> str:
     """The processes and data directories that a restore has left behind."""
     home = 'cd "$(dirname "$PGDATA")"; ls -d *.restored || true'
-    left = "".join(support.by_hand(cluster, node.name, home) for node in cluster.project.spec.nodes)
+    left = "".join(support.run_shell_on_node(cluster, node.name, home) for node in cluster.project.spec.nodes)
     if cluster.project.spec.deployment.in_containers:
         running = ("docker", "ps", "--quiet", "--filter", f"name={cluster.project.spec.name}-restore")
         return left + subprocess.run(running, capture_output=True, text=True, check=True).stdout

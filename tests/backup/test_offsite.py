@@ -71,12 +71,12 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
             f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{next(_COUNT)}"\nendpoint = "{store.url}"\n'
         )
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
-        store.fault, store.clock_ahead, store.keeps = None, timedelta(), False
+        store.fault, store.clock_ahead, store.denies_delete = None, timedelta(), False
         again = Cluster.of(load(cluster.project.root))
         try:
             yield again
         finally:
-            support.end(again)
+            support.destroy(again)
 
 
 def start_offsite(haop, cluster):
@@ -300,7 +300,7 @@ def test_offsite_copy_works_without_delete_permission(shop: Cluster, store: Stor
     take_backup(cluster, full=True)
     prune = partial(backup.prune, BackupService.of(cluster), lambda _: None)
     assert wait_until(prune, deadline=30, pause=0.5, waiting_for="the first backup to be older than a second")
-    store.keeps = True
+    store.denies_delete = True
     sync_offsite(cluster)
     assert store.contents(store_path(cluster)).keys() > before
 

@@ -32,7 +32,7 @@ from tests.backup.support import (
     with_repository,
 )
 from tests.conftest import SOAK, require
-from tests.disks import fill_folder, no_disks, small_folder
+from tests.disks import fill_folder, skip_reason, small_folder
 from tests.support import Quiet
 
 EVENTS = (
@@ -160,7 +160,7 @@ class History:
             assert (done.code, self.state(copy)) == (0, wanted.state), done
             support.sql(copy, support.primary_of(copy), "INSERT INTO ledger VALUES (-1)", database="shop")
         finally:
-            support.end(copy)
+            support.destroy(copy)
 
     def settings(self):
         config = self.cluster.project.root / "haop.toml"
@@ -206,7 +206,7 @@ def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, 
     events = rng.choices(EVENTS, k=length)
     with ExitStack() as stack:
         if "full_disk" in events:
-            if problem := no_disks():
+            if problem := skip_reason():
                 pytest.skip(problem)
             stack.enter_context(small_folder(folder / "backups"))
         made = support.make_project(folder / "shop", postgres=require(15 if SOAK and seed % 2 else 18))

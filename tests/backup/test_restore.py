@@ -64,7 +64,7 @@ def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop
     write(shared, 70, 70)
     await_archived(shared)
     assert restored_rows(shared, Target()) == {*range(1, 11), 70}
-    (kept,) = support.by_hand(shared, support.primary_of(shared), 'ls -d "$PGDATA".before-*').split()
+    (kept,) = support.run_shell_on_node(shared, support.primary_of(shared), 'ls -d "$PGDATA".before-*').split()
     assert f"rm -rf {kept}" in done.out
     assert not [f for f in status.observe(shared).findings if f.node in {"db1", "db2"}]
 

@@ -87,4 +87,4 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
             done = haop("-C", str(cluster.project.root), "up", "--from-backup", "--yes")
             assert rows(Cluster.of(cluster.project)) == {*range(1, 21)}, done
         finally:
-            support.end(cluster)
+            support.destroy(cluster)

@@ -89,7 +89,7 @@ def test_restore_with_invalid_database_replaces_nothing(shared, haop):
     done = restore(haop, shared, "--to-lsn", during)
     assert (done.code, "the database 'half' cannot be opened" in done.err) == (2, True), done
     assert 100 in rows(shared)
-    assert not support.by_hand(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
+    assert not support.run_shell_on_node(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
 
 
 def test_pitr_reaches_every_timeline_after_repeated_restores(shared, haop):

@@ -50,7 +50,7 @@ def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> Non
         support.sql(shared, old, "SELECT pg_switch_wal()")
     write(shared, 500, 500)
     shared.runtime.kill(old)
-    support.set_aside(shared, old)
+    support.delete_data(shared, old)
     done = failover.execute(shared, None, lambda *_: None)
     assert done.node == standby
     assert done.complete
@@ -71,7 +71,7 @@ def test_standby_caught_up_with_the_archive_is_promoted(shared: Cluster, switche
         await_archived(shared)
     support.streaming(shared).await_replay(_flushed(shared, old))
     shared.runtime.kill(old)
-    support.set_aside(shared, old)
+    support.delete_data(shared, old)
     # Simulate a failover that was killed before the promotion, then repeat it.
     unconfirmed_standbys.promoting(shared.project, standby, archived=True)
     done = failover.execute(shared, None, lambda *_: None)
@@ -117,14 +117,14 @@ def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -
     assert "zero-loss-off" in {finding.code for finding in status.observe(shared).findings}
     write(shared, 1000, 1001)
     shared.runtime.kill(old)
-    support.by_hand(shared, old, 'mv "$PGDATA" "$PGDATA.away"')
+    support.run_shell_on_node(shared, old, 'mv "$PGDATA" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"{standby} may lack acknowledged writes"):
         failover.execute(shared, None, lambda *_: None)
     keeper = shared.engine.keeper
     assert keeper
     with pytest.raises(HaopError, match=f"{standby} may lack acknowledged writes"):
         keeper.fail_over(lambda *_: None, silent=frozenset(), certain=False)
-    support.by_hand(shared, old, 'mv "$PGDATA.away" "$PGDATA"')
+    support.run_shell_on_node(shared, old, 'mv "$PGDATA.away" "$PGDATA"')
     failover.execute(shared, None, lambda *_: None)
     assert support.sql(shared, standby, "SELECT 1 FROM ledger WHERE id = 1001", database="shop")
     up(shared, Quiet())
@@ -139,14 +139,14 @@ def test_failover_is_refused_if_archived_wal_is_missing(shared: Cluster) -> None
     wal, away = repository(shared) / "wal", repository(shared) / "away"
     wal.rename(away)
     shared.runtime.kill(old)
-    support.by_hand(shared, old, 'mv "$PGDATA" "$PGDATA.away"')
+    support.run_shell_on_node(shared, old, 'mv "$PGDATA" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"{standby} may lack acknowledged writes"):
         failover.execute(shared, None, lambda *_: None)
     away.rename(wal)
     done = failover.execute(shared, None, lambda *_: None)
     assert done.complete
     assert support.sql(shared, standby, "SELECT 1 FROM ledger WHERE id = 2000", database="shop")
-    support.by_hand(shared, old, 'rm -rf "$PGDATA.away" "$PGDATA.fence"')
+    support.run_shell_on_node(shared, old, 'rm -rf "$PGDATA.away" "$PGDATA.fence"')
     up(shared, Quiet())
 
 

@@ -268,7 +268,7 @@ def test_missing_redis_password_is_refused(refused: Refusals, stack: Path) -> No
 
 
 @pytest.mark.quick
-@pytest.mark.usefixtures("no_engine")
+@pytest.mark.usefixtures("no_docker")
 def test_unreachable_docker_is_reported(refused: Refusals, stack: Path) -> None:
     says = ("Docker does not answer at", "DOCKER_HOST is unix:///nonexistent.sock", "start Docker, or install it")
     refused("-C", "stack", "up", says=says)
@@ -308,7 +308,7 @@ def test_port_in_use_names_the_process(refused: Refusals, shop: Path) -> None:
 
 
 def missing_version() -> int:
-    if missing := set(POSTGRES_VERSIONS) - set(support.available()):
+    if missing := set(POSTGRES_VERSIONS) - set(support.installed_majors()):
         return max(missing)
     pytest.skip("every supported version of PostgreSQL is on this machine")
 
@@ -316,7 +316,7 @@ def missing_version() -> int:
 @pytest.mark.quick
 def test_uninstalled_postgres_version_is_refused(refused: Refusals, shop: Path) -> None:
     wanted = missing_version()
-    here = ", ".join(map(str, support.available()))
+    here = ", ".join(map(str, support.installed_majors()))
     asked = ("init", "new", "--runtime", "local", "--postgres", str(wanted))
     refused(*asked, says=(f"PostgreSQL {wanted} is not installed on this machine; installed: ",))
     edit(shop / "haop.toml", "^postgres = .*", f"postgres = {wanted}")
@@ -497,7 +497,7 @@ def live() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def on_live(haop: Haop, live: Cluster) -> Iterator[Callable[..., support.Finished]]:
+def on_live(haop: Haop, live: Cluster) -> Iterator[Callable[..., support.CommandResult]]:
     """Runs commands in the running project, whose haop.toml and .env are restored afterwards."""
     kept = {path: path.read_text() for path in (live.project.root / "haop.toml", live.project.root / ".env")}
     yield lambda *words: haop("-C", str(live.project.root), *words)
@@ -559,7 +559,7 @@ def mount(*arguments: str) -> None:
 
 @pytest.fixture
 def newest() -> Installation:
-    return installation(support.available()[-1])
+    return installation(support.installed_majors()[-1])
 
 
 @pytest.fixture
@@ -585,7 +585,7 @@ def disk(folder: Path, newest: Installation, monkeypatch: pytest.MonkeyPatch) ->
     finally:
         if where.is_mount():
             if (where / "shop" / "haop.toml").exists():
-                support.end(Cluster.of(load(where / "shop")))
+                support.destroy(Cluster.of(load(where / "shop")))
             unmount(where)
 
 

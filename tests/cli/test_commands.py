@@ -87,7 +87,7 @@ def shop(folder: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def init_project(haop: Haop, name: str, *options: str, runtime: str = "local") -> support.Finished:
+def init_project(haop: Haop, name: str, *options: str, runtime: str = "local") -> support.CommandResult:
     done = haop("init", name, "--runtime", runtime, "--first-port", str(support.free_ports(9)), *options)
     assert done.code == 0, done.err
     return done
@@ -110,7 +110,7 @@ def run_subprocess(*argv: str, cwd: Path, **environment: str) -> subprocess.Comp
 def test_init_writes_the_files_with_their_modes(haop: Haop, folder: Path) -> None:
     done = init_project(haop, "modes")
     root = folder / "modes"
-    assert f"{root}: cluster 'modes', PostgreSQL {support.available()[-1]}, local, async, db1 on " in done.out
+    assert f"{root}: cluster 'modes', PostgreSQL {support.installed_majors()[-1]}, local, async, db1 on " in done.out
     assert "cd modes && haop up" in done.out
     assert mode(root / ".env") == 0o600
     for name in ("haop.toml", ".env.example", ".gitignore", "stack/postgresql.conf", "stack/pg_hba.conf"):
@@ -140,7 +140,7 @@ def test_passwords_are_random_and_absent_from_env_example(haop: Haop, folder: Pa
 @pytest.mark.quick
 def test_init_options_reach_haop_toml(haop: Haop, folder: Path) -> None:
     first = support.free_ports(3)
-    oldest = support.available()[0]
+    oldest = support.installed_majors()[0]
     done = haop(
         "init",
         "full",
@@ -231,7 +231,7 @@ def test_init_chooses_compose_if_docker_is_available(haop: Haop, folder: Path) -
 
 
 @pytest.mark.quick
-@pytest.mark.usefixtures("no_engine")
+@pytest.mark.usefixtures("no_docker")
 def test_init_chooses_local_without_docker(haop: Haop, folder: Path) -> None:
     done = haop("init", "no-engine")
     assert done.code == 0, done.err
@@ -249,7 +249,7 @@ def test_runtime_option_overrides_detection(
     haop: Haop, folder: Path, request: pytest.FixtureRequest, runtime: str, engine: str
 ) -> None:
     if engine == "no engine":
-        request.getfixturevalue("no_engine")
+        request.getfixturevalue("no_docker")
     else:
         require_compose()
     name = f"{runtime}-{engine[:2]}".strip()

@@ -53,11 +53,11 @@ def shop(folder: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def psql(folder: Path, *arguments: str, stdin: str = "") -> support.Finished:
+def psql(folder: Path, *arguments: str, stdin: str = "") -> support.CommandResult:
     done = subprocess.run(
         (*HAOP, "psql", *arguments), cwd=folder, input=stdin, capture_output=True, text=True, timeout=60, check=False
     )
-    return support.Finished(done.returncode, done.stdout, done.stderr)
+    return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
 
 # --- psql

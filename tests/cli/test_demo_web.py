@@ -23,7 +23,7 @@ from tests.conftest import Haop
 HAOP = (sys.executable, "-m", "haop")
 pytestmark = [
     pytest.mark.usefixtures("default_ports"),
-    pytest.mark.skipif(not support.available(), reason="PostgreSQL is not on this machine"),
+    pytest.mark.skipif(not support.installed_majors(), reason="PostgreSQL is not on this machine"),
 ]
 
 

@@ -81,7 +81,7 @@ def interrupted(seconds: float, really: Callable[[float], None] = time.sleep) ->
 
 
 @pytest.fixture
-def projects(folder: Path, no_engine: None, monkeypatch: pytest.MonkeyPatch) -> dict[str, Project]:
+def projects(folder: Path, no_docker: None, monkeypatch: pytest.MonkeyPatch) -> dict[str, Project]:
     """A project for each runtime, several folders deep: the fuzzer may generate "..", and `init` writes."""
     found = {}
     for runtime in RUNTIMES:

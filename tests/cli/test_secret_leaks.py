@@ -52,7 +52,7 @@ class Transcript:
         self.text = ""
         self.json: dict[str, str] = {}
 
-    def __call__(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> support.Finished:
+    def __call__(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> support.CommandResult:
         if arguments[0] == "-v":
             done = stacks.haop_subprocess(self.folder, "-C", "shop", *arguments, seconds=120)
         else:
@@ -149,7 +149,7 @@ def test_no_secret_leaks_to_output_files_or_processes(folder: Path, haop: Haop, 
                 assert leaks(seen, secrets) == [], service
         assert_traceback_has_no_secret(cluster, secrets)
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
 
 
 def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:

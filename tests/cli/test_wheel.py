@@ -61,7 +61,7 @@ def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
         cwd=workdir,
     )
     haop = str(workdir / "venv" / "bin" / "haop")
-    bindir = str(installation(support.available()[-1]).bindir)
+    bindir = str(installation(support.installed_majors()[-1]).bindir)
     # -I: the checkout is not on the path, whatever PYTHONPATH says.
     where = run_checked(
         str(workdir / "venv" / "bin" / "python"), "-I", "-c", "import haop; print(haop.__file__)", cwd=workdir

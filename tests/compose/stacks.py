@@ -43,11 +43,11 @@ def compose(cluster: Cluster, *arguments: str) -> str:
     return done.stdout + done.stderr
 
 
-def haop_subprocess(where: Path, *arguments: str, seconds: float = 60, **more: Any) -> support.Finished:
+def haop_subprocess(where: Path, *arguments: str, seconds: float = 60, **more: Any) -> support.CommandResult:
     """Run haop in a subprocess, which is killed after `seconds`."""
     argv = (sys.executable, "-m", "haop", *arguments)
     done = subprocess.run(argv, cwd=where, capture_output=True, text=True, timeout=seconds, check=False, **more)
-    return support.Finished(done.returncode, done.stdout, done.stderr)
+    return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
 
 def container(cluster: Cluster, service: str) -> str:
@@ -85,7 +85,7 @@ def execute(cluster: Cluster, service: str, script: str, *, user: str | None = N
     return docker("exec", *(("--user", user) if user else ()), container(cluster, service), "sh", "-c", script)
 
 
-_EAT = r"""
+_MEMORY_HOG = r"""
 my @eaten; while (1) { push @eaten, "x" x 1048576 }
 """
 
@@ -94,7 +94,7 @@ def run_out_of_memory(cluster: Cluster, node: str) -> None:
     """Exhaust the container's memory, so that the kernel's OOM killer kills the server."""
     execute(cluster, node, "echo 1000 >/proc/1/oom_score_adj", user="postgres")
     before = inspect(cluster, node)["State"]["StartedAt"]
-    try_docker("exec", container(cluster, node), "perl", "-e", _EAT)
+    try_docker("exec", container(cluster, node), "perl", "-e", _MEMORY_HOG)
     wait_until(
         lambda: (found := inspect(cluster, node)["State"])["StartedAt"] != before or not found["Running"],
         deadline=60,
@@ -110,7 +110,7 @@ def leftovers(name: str) -> list[str]:
     return (listed + docker("network", "ls", "--quiet", "--filter", mine)).split()
 
 
-def more_toml(cluster: Cluster, text: str) -> Cluster:
+def append_toml(cluster: Cluster, text: str) -> Cluster:
     """Append tables to haop.toml and reload the cluster."""
     with (cluster.project.root / "haop.toml").open("a") as file:
         file.write(text)
@@ -136,7 +136,7 @@ def cleaned_up(cluster: Cluster) -> Iterator[Cluster]:
         support.print_logs(cluster)
         raise
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
         assert leftovers(cluster.project.spec.name) == []
 
 

@@ -59,7 +59,7 @@ def cluster_removed_afterwards(haop: Haop, project: Path) -> Iterator[None]:
     finally:
         if (project / "haop.toml").exists():
             with suppress(BaseException):
-                support.end(loaded(project))
+                support.destroy(loaded(project))
 
 
 def psql(container: str, *statements: str, user: str = "shop") -> str:

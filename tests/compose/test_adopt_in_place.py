@@ -76,7 +76,7 @@ class Stack:
             self.attempt("down", "--volumes", "--timeout", "1", "--rmi", "local")
             if (self.project / "haop.toml").exists():
                 with suppress(HaopError):
-                    support.end(loaded(self.project))
+                    support.destroy(loaded(self.project))
             try_docker("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
 
 

@@ -17,7 +17,7 @@ def shop():
 
         def change(made):
             made = with_scripts(stacks.with_image(made, stacks.build_test_image("busybox")), SCRIPTS)
-            return stacks.more_toml(with_repository(made, folder / "backups"), pooler_table("compose"))
+            return stacks.append_toml(with_repository(made, folder / "backups"), pooler_table("compose"))
 
         with stacks.up_and_running(folder / "shop", change, postgres=18) as cluster:
             yield cluster

@@ -94,7 +94,7 @@ def test_a_cluster_is_pulled_built_and_failed_over(folder, on_host):
     shop = support.make_project(folder / "shop", runtime="compose", postgres=18)
     (shop.project.root / "app").mkdir()
     (shop.project.root / "app" / "Dockerfile").write_text(WEB)
-    shop = stacks.more_toml(shop, '\n[web]\nbuild = "app"\n')
+    shop = stacks.append_toml(shop, '\n[web]\nbuild = "app"\n')
     assert "io.containerd.snapshotter" in on_host("docker", "info", "--format", "{{.DriverStatus}}")
     assert on_host("docker", "images", "--quiet") == ""
 

@@ -22,7 +22,7 @@ def shop() -> Iterator[Cluster]:
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime="compose", redis=True, guard=True)
         port = max(node.port for node in made.project.spec.nodes) + 10
-        with support.running(stacks.more_toml(made, f"\n[web]\nport = {port}\nlistens_on = 8000\n")) as cluster:
+        with support.running(stacks.append_toml(made, f"\n[web]\nport = {port}\nlistens_on = 8000\n")) as cluster:
             yield cluster
             image = stacks.inspect(cluster, "web")["Config"]["Image"]
         stacks.docker("image", "rm", image)

@@ -13,7 +13,7 @@ from tests.compose import stacks
 def test_doctor_finds_misconfigured_containers(folder: Path) -> None:
     made = support.make_project(folder / "shop", runtime="compose", redis=True, postgres=18)
     web = '\n[web]\nimage = "busybox"\n[web.environment]\nDATABASE_URL = "postgres://shop@db2/shop"\n'
-    cluster = stacks.more_toml(made, web)
+    cluster = stacks.append_toml(made, web)
     file, name = cluster.project.stack / "compose.yaml", cluster.project.spec.name
     with stacks.cleaned_up(cluster):
         stacks.render_files(cluster)

@@ -47,4 +47,4 @@ def test_clone_on_full_disk_is_removed_and_next_up_completes(folder: Path, haop:
         assert done.code == 0, done.err
         support.await_health(cluster)
     finally:
-        support.end(cluster)
+        support.destroy(cluster)

@@ -31,7 +31,7 @@ def test_up_refuses_an_image_of_another_major_version(folder, haop, deployment):
         assert stacks.leftovers(shop.project.spec.name) == []
     finally:
         if stacks.leftovers(shop.project.spec.name):
-            support.end(shop)
+            support.destroy(shop)
 
 
 def test_the_node_script_initialises_nothing_with_another_major_version(folder):
@@ -77,7 +77,9 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
         assert done.code == 0, done.err
         for node in ("db1", "db2"):
             assert support.sql(shop, node, "SELECT answer FROM kept") == [(42,)]
-            assert support.by_hand(corrected, node, 'cat "$PGDATA.note"') == "note\n", "fence markers move, too"
+            assert support.run_shell_on_node(corrected, node, 'cat "$PGDATA.note"') == "note\n", (
+                "fence markers move, too"
+            )
 
         upgraded = declare(shop, declared, f"postgres:{declared}")
         while_running = haop("-C", "shop", "up", "--yes")
@@ -93,7 +95,7 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
 def test_missing_pg_control_is_not_mistaken_for_another_cluster(folder, haop):
     with stacks.up_and_running(folder / "shop") as shop:
         shop.runtime.stop("db2")
-        support.by_hand(shop, "db2", 'rm "$PGDATA/global/pg_control"')
+        support.run_shell_on_node(shop, "db2", 'rm "$PGDATA/global/pg_control"')
         done = haop("-C", "shop", "up")
         assert "global/pg_control is missing or unreadable" in done.out + done.err
         assert "volume rm" not in done.out + done.err

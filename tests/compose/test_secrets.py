@@ -28,7 +28,7 @@ from tests.conftest import Haop, wheel
 
 
 def with_special_passwords(made: Cluster) -> Cluster:
-    support.awkward_passwords(made.project.root)
+    support.add_special_characters(made.project.root)
     return stacks.loaded(made.project.root)
 
 
@@ -46,7 +46,9 @@ def secret_values(cluster: Cluster) -> dict[str, str]:
     values = dotenv.dotenv_values(cluster.project.root / ".env")
     # Strip the special characters at the end, which would appear escaped.
     found = {
-        key: value.removesuffix(support.AWKWARD) for key, value in values.items() if value and key.endswith("_PASSWORD")
+        key: value.removesuffix(support.SPECIAL_CHARACTERS)
+        for key, value in values.items()
+        if value and key.endswith("_PASSWORD")
     }
     assert len(found) == 6
     keys = (cluster.project.state / "tls").glob("*.key")
@@ -134,7 +136,7 @@ def test_psql_runs_in_container_if_host_has_none(shop: Cluster, folder: Path) ->
         (folder / program).symlink_to(str(shutil.which(program)))
     environment = {**os.environ, "PATH": str(folder)}
 
-    def psql(*arguments: str, stdin: str = "") -> support.Finished:
+    def psql(*arguments: str, stdin: str = "") -> support.CommandResult:
         return stacks.haop_subprocess(shop.project.root, "psql", *arguments, input=stdin, env=environment)
 
     of_this = "FROM pg_stat_ssl WHERE pid = pg_backend_pid()"

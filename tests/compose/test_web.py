@@ -25,7 +25,7 @@ def with_web(*lines: str, source: str = IMAGE) -> Callable[[Cluster], Cluster]:
         taken = {node.port for node in spec.nodes} | {addon.port for addon in spec.sidecars.values()}
         port = next(port for port in iter(lambda: support.free_ports(1), None) if port not in taken)
         text = "\n".join(["", "[web]", source, f"port = {port}", "listens_on = 8000", *lines, ""])
-        return stacks.more_toml(made, text)
+        return stacks.append_toml(made, text)
 
     return change
 

@@ -55,7 +55,7 @@ def _prepared(*, guard: bool) -> Iterator[Cluster]:
 @pytest.fixture
 def shop(guarded: Cluster) -> Cluster:
     """A healthy cluster with a guard: failover is automatic."""
-    make_whole(guarded)
+    restore_health(guarded)
     assert process.running_guard(guarded.project)
     return guarded
 
@@ -63,11 +63,11 @@ def shop(guarded: Cluster) -> Cluster:
 @pytest.fixture
 def plain(unguarded: Cluster) -> Cluster:
     """A healthy cluster without a guard: no automatic failover or repair."""
-    make_whole(unguarded)
+    restore_health(unguarded)
     return unguarded
 
 
-def make_whole(cluster: Cluster) -> None:
+def restore_health(cluster: Cluster) -> None:
     for node in cluster.project.spec.nodes:
         cluster.runtime.resume(node.name)
     with guard_hold.hold(cluster.project, "up"):

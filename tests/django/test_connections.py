@@ -208,7 +208,9 @@ def test_password_parsed_as_a_port_is_not_printed(plain: Cluster) -> None:
     assert "sec" not in done.stderr.replace("second", "").replace("secrets", "").replace("section", "")
 
 
-@pytest.mark.skipif(15 not in support.available(), reason="it needs a libpq that speaks Spanish, of PostgreSQL 15")
+@pytest.mark.skipif(
+    15 not in support.installed_majors(), reason="it needs a libpq that speaks Spanish, of PostgreSQL 15"
+)
 def test_standby_is_recognised_with_localised_libpq(plain: Cluster) -> None:
     """With Debian's libpq: the kit queries the role, and does not parse the error message."""
     script = """

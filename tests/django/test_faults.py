@@ -12,7 +12,7 @@ from haop.operations import switchover
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
-from tests.django.conftest import make_whole
+from tests.django.conftest import restore_health
 from tests.django.load import clients
 from tests.django.serving import Served, served
 
@@ -160,7 +160,7 @@ def test_reads_fall_back_to_the_primary_without_a_standby(plain: Cluster) -> Non
         health = site.browser().get("/api/health/")
         assert (health.status, health.json["status"]) == (200, "degraded")
         assert health.json["databases"] == {"default": "connected", "replica": "disconnected"}
-        make_whole(plain)
+        restore_health(plain)
         await_reports_from(site, standby)
 
 
@@ -178,7 +178,7 @@ def test_total_outage_returns_503_and_recovers(plain: Cluster) -> None:
         assert (health.status, health.json["status"]) == (503, "unavailable")
         assert browser.get("/api/health/live").status == 200
         assert browser.get("/api/health/ready").status == 503
-        make_whole(plain)
+        restore_health(plain)
         wait_until(lambda: browser.get("/").status == 200, deadline=30, waiting_for="pages to be answered again")
         wait_until(lambda: browser.post("/add").status == 200, deadline=30, waiting_for="pages to save again")
 

@@ -23,7 +23,7 @@ from haop.system.progress import UNSEEN
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
-from tests.django.conftest import make_whole
+from tests.django.conftest import restore_health
 from tests.django.serving import Served, await_status, served
 
 WORD = {"enum": ["connected", "disconnected"]}
@@ -118,7 +118,7 @@ def test_health_document_fits_its_schema_in_every_state(plain: Cluster, open_sit
     assert_health("degraded", "connected", "disconnected")
     plain.runtime.kill(primary)
     assert_health("unavailable", "disconnected", "disconnected")
-    make_whole(plain)
+    restore_health(plain)
     assert_health("healthy", "connected", "connected")
     plain.runtime.kill(support.primary_of(plain))
     assert_health("degraded", "disconnected", "connected")
@@ -130,7 +130,7 @@ def test_standby_timeline_comes_from_the_wal_receiver(plain: Cluster, open_site:
     try:
         plain.runtime.kill(support.primary_of(plain))
         plain.engine.failover(None).run(UNSEEN, ignored)
-        make_whole(plain)
+        restore_health(plain)
 
         def timelines() -> set[int | None]:
             servers = open_site.browser().get("/api/health/").json["details"]["servers"]

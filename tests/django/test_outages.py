@@ -11,7 +11,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
-from tests.django.conftest import make_whole
+from tests.django.conftest import restore_health
 from tests.django.serving import served
 from tests.django.test_multiple_databases import python
 from tests.django.test_read_routing import replay_paused
@@ -97,7 +97,7 @@ def test_write_with_unknown_lsn_marks_reads_stale(plain: Cluster, folder: Path) 
             seen = writer.get("/").json
             assert (seen["node"], seen["stale"]) == (standby, True)
             assert site.browser().get("/").json["stale"] is False, "a client without writes is never stale"
-        make_whole(plain)
+        restore_health(plain)
         assert writer.get("/report").json["last"] >= saved.json["id"]
 
 
@@ -132,7 +132,7 @@ def test_lagging_standby_does_not_log_users_out(plain: Cluster) -> None:
             plain.runtime.kill(old)
             assert guest.get("/visit").json == {"name": None, "stale": True}
             assert guest.cookies["sessionid"] == known
-        make_whole(plain)
+        restore_health(plain)
         assert guest.get("/visit").json["name"] == "ana"
 
 

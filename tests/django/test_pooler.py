@@ -16,7 +16,7 @@ from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
-from tests.django.conftest import make_whole
+from tests.django.conftest import restore_health
 from tests.django.serving import served
 
 CONFIGURATION = """
@@ -71,7 +71,7 @@ def test_an_application_works_through_a_pooler(plain: Cluster, folder: Path) -> 
             assert {many.submit(site.browser().post, "/add").result().status for _ in range(24)} == {200}
             support.crash(plain)
             assert site.browser().get("/").status == 503
-            make_whole(plain)
+            restore_health(plain)
             wait_until(
                 lambda: site.browser().post("/add").status == 200, deadline=60, waiting_for="writes to come back"
             )

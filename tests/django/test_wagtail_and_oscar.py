@@ -14,7 +14,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
-from tests.django.conftest import make_whole
+from tests.django.conftest import restore_health
 from tests.django.packaged import OSCAR, WAGTAIL, Installed, Packaged, install
 from tests.django.serving import Answer, Browser, Served, served
 
@@ -88,7 +88,7 @@ def test_wagtail_and_oscar_answer_during_failover(shop: Cluster, folder: Path, w
         for path in installed.pages(*what.logged_in, *what.writing):  # a user's first request may create a basket
             assert editor(site, installed).get(path).status == 200
         for fault in ("kill", "stop", "pause"):
-            make_whole(shop)
+            restore_health(shop)
             with visited(site, installed) as seen:
                 await_saved_names(seen, 1)
                 getattr(shop.runtime, fault)(support.primary_of(shop))

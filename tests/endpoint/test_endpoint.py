@@ -204,14 +204,14 @@ def test_connection_waits_without_primary(shop):
 def test_fenced_node_gets_no_connections(shop):
     primary = support.primary_of(shop)
     with connect(shop) as before:
-        support.by_hand(shop, primary, 'touch "$PGDATA/FENCED.txt"')
+        support.run_shell_on_node(shop, primary, 'touch "$PGDATA/FENCED.txt"')
         try:
             with pytest.raises(psycopg.OperationalError):
                 before.execute("SELECT pg_sleep(30)")
             assert node_behind_endpoint(shop) is None
             assert "endpoint-refused" in codes(shop)
         finally:
-            support.by_hand(shop, primary, 'rm "$PGDATA/FENCED.txt"')
+            support.run_shell_on_node(shop, primary, 'rm "$PGDATA/FENCED.txt"')
     await_routed_to(shop, primary)
 
 
@@ -327,4 +327,4 @@ def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, m
             assert node_behind_endpoint(second) == "db3"
             assert second.runtime.state("endpoint").state is State.RUNNING
         finally:
-            support.end(second)
+            support.destroy(second)

@@ -126,7 +126,7 @@ def stop_without_wal(cluster: Cluster, far: str, near: str) -> None:
     await_replay(cluster, far)
     cluster.runtime.stop(far)
     place, mine = cluster.runtime.endpoint(near, peers=True), cluster.runtime.endpoint(primary, peers=True)
-    support.by_hand(
+    support.run_shell_on_node(
         cluster,
         far,
         f"sed -i 's/host={mine.host} port={mine.port}/host={place.host} port={place.port}/' "

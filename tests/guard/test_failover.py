@@ -31,7 +31,7 @@ def stop_externally(cluster: Cluster, node: str) -> None:
     if cluster.project.spec.runtime == "compose":
         stacks.docker("stop", stacks.container(cluster, node))
     else:
-        support.by_hand(cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
+        support.run_shell_on_node(cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
 
 
 def hang(cluster: Cluster, node: str) -> None:
@@ -39,7 +39,7 @@ def hang(cluster: Cluster, node: str) -> None:
 
 
 def delete_data(cluster: Cluster, node: str) -> None:
-    support.by_hand(cluster, node, 'until rm -rf "$PGDATA"/*; do :; done')  # the server is writing there
+    support.run_shell_on_node(cluster, node, 'until rm -rf "$PGDATA"/*; do :; done')  # the server is writing there
 
 
 @pytest.mark.core("local", "compose")
@@ -110,7 +110,7 @@ def crash(cluster: Cluster, node: str) -> None:
     if cluster.project.spec.runtime == "compose":
         stacks.execute(cluster, node, f"kill -9 {victim}", user="postgres")
     else:
-        support.by_hand(cluster, node, f"kill -9 {victim}")
+        support.run_shell_on_node(cluster, node, f"kill -9 {victim}")
     wait_until(
         lambda: walwriter(cluster, node) not in {None, victim} or not is_running(cluster, node),
         deadline=30,
@@ -159,11 +159,13 @@ def test_no_failover_to_standby_that_cannot_start(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as writers:
         shop.runtime.kill(standby)
-        support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # wrong major version: it cannot start
+        support.run_shell_on_node(
+            shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"'
+        )  # wrong major version: it cannot start
         shop.runtime.kill(old)
         writers.await_writes()
         assert support.primary_of(shop) == old
-        support.by_hand(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
+        support.run_shell_on_node(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
         await_healthy(shop)
     assert not writers.lost()
 

@@ -18,7 +18,7 @@ def test_paused_guard_kills_server_on_fenced_data(shop: Cluster) -> None:
     shop.runtime.kill(old)
     with guard_hold.hold(shop.project, "failover"):
         failover.execute(shop, None, ignore_event)
-    with support.started_by_hand(shop, old):
+    with support.started_outside_haop(shop, old):
         assert await_event(shop, "guard kill intruder").startswith("fenced, but ")
         wait_until(lambda: not shop.runtime.state(old).intruder, deadline=20, waiting_for=f"{old} to be gone")
     assert shop.runtime.state(old).fenced, "paused, it does no more than that"

@@ -9,7 +9,7 @@ from haop.guard import process
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.disks import clear, fill, fill_folder, no_disks, small_disks, small_project
+from tests.disks import fill, fill_folder, remove_filler, skip_reason, small_disks, small_project
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.guard.events import await_event, events
@@ -17,7 +17,7 @@ from tests.support import Quiet
 
 
 def test_full_disk_on_primary_fails_over_without_loss(runtime: str) -> None:
-    if problem := no_disks():
+    if problem := skip_reason():
         pytest.skip(problem)
     with support.folder() as folder:
         shop = support.make_project(folder / "shop", runtime=runtime, guard=True)
@@ -32,7 +32,7 @@ def test_full_disk_on_primary_fails_over_without_loss(runtime: str) -> None:
                 new = await_primary(shop, but="db1")
                 writers.await_writes()
                 assert "fenced db1" in await_event(shop, "guard failover")
-                clear(shop, "db1")
+                remove_filler(shop, "db1")
                 await_healthy(shop)
                 assert support.primary_of(shop) == new
             assert not writers.lost()
@@ -55,7 +55,7 @@ def switch_wal_until_down(cluster: Cluster) -> bool:
 
 def test_guard_fails_over_with_full_project_disk(runtime: str) -> None:
     """The guard fails over, records which standbys may lack writes, and logs the event once there is space."""
-    if problem := no_disks():
+    if problem := skip_reason():
         pytest.skip(problem)
     with support.folder() as folder, small_project(runtime, folder) as shop:
         up(shop, Quiet())
@@ -75,7 +75,7 @@ def test_guard_fails_over_with_full_project_disk(runtime: str) -> None:
 
 
 def test_guard_survives_full_disk_on_standby(runtime: str) -> None:
-    if problem := no_disks():
+    if problem := skip_reason():
         pytest.skip(problem)
     with support.folder() as folder:
         shop = support.make_project(folder / "shop", runtime=runtime, guard=True)
@@ -89,7 +89,7 @@ def test_guard_survives_full_disk_on_standby(runtime: str) -> None:
             # db2 cannot start, or exits immediately.
             wait_until(lambda: repair_attempted(shop), deadline=60, waiting_for="the guard to bring it back")
             assert process.running_guard(shop.project) == before
-            clear(shop, "db2")
+            remove_filler(shop, "db2")
             await_healthy(shop)
             assert process.running_guard(shop.project) == before
 

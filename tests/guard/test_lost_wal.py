@@ -67,7 +67,7 @@ def fail_over_losing_wal(cluster: Cluster) -> tuple[str, str]:
     support.sql(cluster, primary, "CREATE TABLE lost (id int)")
     stop_without_wal(cluster, far, near)
     cluster.runtime.kill(primary)
-    support.by_hand(cluster, primary, 'rm -rf "$PGDATA"/*')
+    support.run_shell_on_node(cluster, primary, 'rm -rf "$PGDATA"/*')
     done = failover.execute(cluster, near, lambda _event, _node: None, accept_loss=True)
     assert done.node == near
     start_inconsistent(cluster, far, near)

@@ -89,7 +89,7 @@ def assert_failover_needs_accept_loss(shop: Cluster, old: str, standby: str, hao
     wait_until(lambda: sync_standby_names(shop) == "", deadline=10, waiting_for="the names to be gone")
     support.sql(shop, old, "CREATE TABLE alone AS SELECT 1")
     shop.runtime.kill(old)
-    support.set_aside(shop, old)
+    support.delete_data(shop, old)
     shop.runtime.start(shop.services()[standby])
     wait_until(lambda: shop.engine.observe().standbys, deadline=60, waiting_for="the standby to answer")
     root = str(shop.project.root)
@@ -114,14 +114,16 @@ def test_guard_degrades_to_async_and_restores_sync(runtime: str) -> None:
         assert process.running_guard(shop.project)
         with clients(shop) as writers:
             shop.runtime.kill(standby)
-            support.by_hand(shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"')  # wrong major version: it cannot start
+            support.run_shell_on_node(
+                shop, standby, 'echo 14 >"$PGDATA/PG_VERSION"'
+            )  # wrong major version: it cannot start
             gone = time.monotonic()
             writers.await_writes()
             assert time.monotonic() - gone > DEGRADE_SECONDS / 2, "writes waited for the standby"
             assert unconfirmed_standbys.names(shop.project) == {standby}
             assert f"no confirmation from {standby} for" in events(shop, "guard sync")[-1]
             assert "sync-unsatisfied" in {finding.code for finding in status.observe(shop).findings}
-            support.by_hand(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
+            support.run_shell_on_node(shop, standby, f'echo {shop.project.spec.postgres} >"$PGDATA/PG_VERSION"')
             wait_until(
                 lambda: not unconfirmed_standbys.names(shop.project), deadline=120, waiting_for="the standby to confirm"
             )

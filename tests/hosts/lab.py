@@ -61,7 +61,7 @@ class Host:
         self._number = number
         self.folder = folder / self.name
         self._process: subprocess.Popen[bytes] | None = None
-        self._first = 0
+        self._init_pid = 0
 
     @property
     def option(self) -> str:
@@ -71,12 +71,12 @@ class Host:
     @property
     def engine(self) -> str:
         """The host's Docker socket, bypassing ssh."""
-        return f"unix:///proc/{self._first}/root/run/docker.sock"
+        return f"unix:///proc/{self._init_pid}/root/run/docker.sock"
 
     @property
     def inside(self) -> tuple[str, ...]:
         """The prefix that runs a command on the host."""
-        return ("nsenter", f"--target={self._first}", "--mount", "--net", "--pid")
+        return ("nsenter", f"--target={self._init_pid}", "--mount", "--net", "--pid")
 
     def start(self) -> None:
         """Boot the host, and wait for its Docker daemon."""
@@ -99,34 +99,36 @@ class Host:
         with (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
-        self._first = int(wait_until(lambda: children.read_text().strip(), deadline=10, waiting_for="the namespaces"))
-        self._network.plug(str(self._number), "eth0", str(self._first))
+        self._init_pid = int(
+            wait_until(lambda: children.read_text().strip(), deadline=10, waiting_for="the namespaces")
+        )
+        self._network.plug(str(self._number), "eth0", str(self._init_pid))
         wait_until(self._answers, deadline=60, pause=0.05, waiting_for=f"the Docker engine of {self.name}")
         run(("ip", "neigh", "flush", "to", self.address))  # the ARP cache still has the address as unreachable
 
     def _answers(self) -> bool:
-        asked = subprocess.run(("docker", "-H", self.engine, "info"), check=False, capture_output=True)
-        return asked.returncode == 0
+        done = subprocess.run(("docker", "-H", self.engine, "info"), check=False, capture_output=True)
+        return done.returncode == 0
 
     def power_off(self) -> None:
         """Kill all processes of the host at once."""
         if self._process:
             with suppress(ProcessLookupError):
-                os.kill(self._first, signal.SIGKILL)
+                os.kill(self._init_pid, signal.SIGKILL)
             self._process.wait()
             self._network.unplug(str(self._number))
             self._process = None
 
     def run(self, *argv: str) -> None:
         """Run a program of this machine in the host's network namespace."""
-        run(("nsenter", f"--net=/proc/{self._first}/ns/net", *argv))
+        run(("nsenter", f"--net=/proc/{self._init_pid}/ns/net", *argv))
 
     @contextmanager
     def latency_to(self, other: "Host", delay: float) -> Iterator[None]:
         """Delay packets to the other host by `delay` seconds during the block."""
         argv = (
             "nsenter",
-            f"--net=/proc/{self._first}/ns/net",
+            f"--net=/proc/{self._init_pid}/ns/net",
             sys.executable,
             "-m",
             "tests.hosts.latency",
@@ -141,7 +143,7 @@ class Host:
 
     def _has_delayed_route(self, other: "Host") -> bool:
         route = ("ip", "route", "get", other.address)
-        return "dev far" in run(("nsenter", f"--net=/proc/{self._first}/ns/net", *route)).stdout
+        return "dev far" in run(("nsenter", f"--net=/proc/{self._init_pid}/ns/net", *route)).stdout
 
     def lose_data(self) -> None:
         """Delete the containers and volumes of a powered-off host; name, address and images stay."""

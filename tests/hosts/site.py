@@ -146,7 +146,7 @@ class Clients:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._numbers = itertools.count(site.sql("SELECT coalesce(max(n), 0) + 1 FROM numbers")[0][0])
-        self._over = threading.Event()
+        self._stop = threading.Event()
         self._threads = [threading.Thread(target=self._write, args=(each,), daemon=True) for each in site.machines]
         self._sessions: list[Session] = []
         self._acknowledged: dict[int, float] = {}
@@ -158,7 +158,7 @@ class Clients:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._over.set()
+        self._stop.set()
         for thread in self._threads:
             thread.join(15)
 
@@ -186,7 +186,7 @@ class Clients:
         return max(b - a for a, b in itertools.pairwise(sorted(self._acknowledged.copy().values())))
 
     def _write(self, machine: Host) -> None:
-        while not self._over.wait(0.3):
+        while not self._stop.wait(0.3):
             password = re.search(r"(?m)^DATABASE_PASSWORD=(.*)$", (self._site.root / ".env").read_text())
             with (
                 suppress(psycopg.Error),
@@ -209,9 +209,9 @@ class Clients:
     def _use(self, link: psycopg.Connection, machine: Host) -> None:
         session = None
         while link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,):
-            if self._over.wait(0.2):
+            if self._stop.wait(0.2):
                 return
-        while not self._over.wait(0.05):
+        while not self._stop.wait(0.05):
             number, begun = next(self._numbers), time.monotonic()
             link.execute("INSERT INTO numbers VALUES (%s)", [number])
             self._acknowledged[number] = time.monotonic()

@@ -73,10 +73,10 @@ class Writer:
         spec = cluster.project.spec
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE moved (n int)", database=spec.database)
         support.sql(cluster, support.primary_of(cluster), "GRANT ALL ON moved TO PUBLIC", database=spec.database)
-        places = [("127.0.0.1", node.port) for node in spec.nodes] + [*others]
+        addresses = [("127.0.0.1", node.port) for node in spec.nodes] + [*others]
         target = {
-            "host": ",".join(host for host, _ in places),
-            "port": ",".join(str(port) for _, port in places),
+            "host": ",".join(host for host, _ in addresses),
+            "port": ",".join(str(port) for _, port in addresses),
             "user": spec.owner,
             "password": cluster.secrets.database_password,
             "dbname": spec.database,
@@ -85,7 +85,7 @@ class Writer:
             "connect_timeout": "2",
         }
         self._target = make_conninfo("", **target)
-        self._over = threading.Event()
+        self._stop = threading.Event()
         self._thread = threading.Thread(target=self._write)
 
     def __enter__(self) -> Self:
@@ -94,7 +94,7 @@ class Writer:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._over.set()
+        self._stop.set()
         self._thread.join()
 
     def await_more(self, count: int = 1) -> None:
@@ -104,10 +104,10 @@ class Writer:
 
     def _write(self) -> None:
         number, last = 0, time.monotonic()
-        while not self._over.is_set():
+        while not self._stop.is_set():
             try:
                 with psycopg.connect(self._target, autocommit=True) as link:
-                    while not self._over.is_set():
+                    while not self._stop.is_set():
                         number += 1
                         link.execute("INSERT INTO moved VALUES (%s)", [number])
                         now = time.monotonic()

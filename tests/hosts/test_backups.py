@@ -60,7 +60,7 @@ def test_cluster_is_restored_and_archiving_continues(haop: Haop, shop: Cluster) 
     await_archived(shop)
     assert restored_rows(shop, Target()) == {*known, 70}
     ((node, kept),) = re.findall(r"docker exec \S+-(db\d)-1 rm -rf (\S+)", done.out)
-    assert support.by_hand(shop, node, f"ls {kept}/PG_VERSION")
+    assert support.run_shell_on_node(shop, node, f"ls {kept}/PG_VERSION")
 
 
 def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:

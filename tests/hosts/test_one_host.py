@@ -63,7 +63,7 @@ def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
 
 @pytest.mark.parametrize("step", ["set up roles", "to stream"])
 def test_up_restarts_a_node_that_stops_meanwhile(shop: Cluster, step: str) -> None:
-    progress = support.Stopping(shop, step)
+    progress = support.StopNodeAtStep(shop, step)
     assert up(shop, progress).health is Health.HEALTHY
     assert progress.stopped
 
@@ -79,7 +79,7 @@ def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:
         if node.name != primary:
             shop.runtime.stop(node.name)
     support.sql(shop, primary, "CREATE TABLE late AS SELECT 1 AS n")
-    progress = support.Stopping(shop, "start db", primary)
+    progress = support.StopNodeAtStep(shop, "start db", primary)
     assert up(shop, progress).health is Health.HEALTHY
     assert progress.stopped
     assert support.sql(shop, primary, "SELECT n FROM late") == [(1,)]
@@ -245,7 +245,7 @@ def test_doctor_finds_patroni_config_drift_and_up_reverts_it(haop: Haop, shop: C
     assert not found() & {"patroni-settings", "timeline-unknown"}
     slow = {"loop_wait": 10, "retry_timeout": 10, "failsafe_mode": False}
     shop.engine.request(primary, "/config", slow, method="PATCH")
-    support.by_hand(shop, primary, "sed -i '/^local *replication/d' \"$PGDATA/pg_hba.conf\"")
+    support.run_shell_on_node(shop, primary, "sed -i '/^local *replication/d' \"$PGDATA/pg_hba.conf\"")
     support.sql(shop, primary, "SELECT pg_reload_conf()")
     assert found() >= {"patroni-settings", "timeline-unknown"}
     assert haop("-C", root, "up", "--yes").code == 0

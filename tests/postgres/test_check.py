@@ -156,7 +156,7 @@ def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Ha
     flip = 'cd "$PGDATA"; at=$(grep -abo needle-77 {0} | cut -d: -f1); printf N | dd of={0} bs=1 seek=$at conv=notrunc'
     changed, torn = (flip.format(path) for path in files)
     rewrite = "pg_checksums --disable; pg_checksums --enable"
-    support.by_hand(shop, standby, f"({changed}) 2>&1; ({rewrite}); ({torn}) 2>&1")
+    support.run_shell_on_node(shop, standby, f"({changed}) 2>&1; ({rewrite}); ({torn}) 2>&1")
     up(shop, Quiet())
     code, document = run_check(haop, shop)
     assert code == 3

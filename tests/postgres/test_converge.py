@@ -81,11 +81,11 @@ class Shop:
     def events(self) -> list[str]:
         return [f"{event.action}: {event.detail}" for event in load(self.root).events()]
 
-    def haop(self, *arguments: str) -> support.Finished:
+    def haop(self, *arguments: str) -> support.CommandResult:
         done = CliRunner().invoke(app, ["-C", str(self.root), *arguments])
         if done.exception and not isinstance(done.exception, SystemExit):
             raise done.exception
-        return support.Finished(done.exit_code, done.stdout, done.stderr)
+        return support.CommandResult(done.exit_code, done.stdout, done.stderr)
 
 
 def consent_given(_plan: Sequence[str]) -> bool:
@@ -105,7 +105,7 @@ def pair(runtime: str) -> Iterator[Shop]:
     ):
         shop = Shop(cluster.project.root, runtime)
         yield shop
-        support.end(shop.cluster)
+        support.destroy(shop.cluster)
 
 
 @pytest.fixture
@@ -266,7 +266,7 @@ def logins(shop: Shop) -> list[Login]:
 def rotate_passwords(shop: Shop) -> None:
     for key in PASSWORDS:
         shop.edit(".env", rf"^{key}_PASSWORD=.*", f"{key}_PASSWORD={secrets.token_urlsafe(12)}")
-    support.awkward_passwords(shop.root)
+    support.add_special_characters(shop.root)
 
 
 def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -301,7 +301,7 @@ def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None
     assert shop.up(consent_not_expected).health is Health.HEALTHY, "every node starts with them"
     standby = support.standby_of(shop.cluster)
     shop.cluster.runtime.stop(standby)
-    support.set_aside(shop.cluster, standby)
+    support.delete_data(shop.cluster, standby)
     assert shop.up(consent_not_expected).health is Health.HEALTHY, "and a new one is cloned with them"
     for node in shop.start_times():
         assert [accepts(shop, node, login) for login in (*logins(shop), *old)] == [True] * 3 + [False] * 3

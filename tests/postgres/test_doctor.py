@@ -72,7 +72,7 @@ def message(cluster: Cluster, code: str) -> str:
     return next(finding.message for finding in examine(cluster.project).findings if finding.code == code)
 
 
-def doctor(haop: Haop, cluster: Cluster, *options: str) -> "support.Finished":
+def doctor(haop: Haop, cluster: Cluster, *options: str) -> "support.CommandResult":
     return haop("-C", str(cluster.project.root), "doctor", *options)
 
 
@@ -164,7 +164,7 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     ):
         support.sql(shop, primary, statement)
     support.sql(shop, standby, "SELECT pg_wal_replay_pause()")
-    support.by_hand(shop, standby, 'mkdir "$PGDATA.clone"; chmod 755 "$PGDATA"')
+    support.run_shell_on_node(shop, standby, 'mkdir "$PGDATA.clone"; chmod 755 "$PGDATA"')
     hba = root / "stack" / "pg_hba.conf"
     with hba.open("a") as file:
         file.write("host all all 0.0.0.0/0 trust\nhost nonsense\n")
@@ -223,7 +223,7 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     ):
         support.sql(shop, primary, statement)
     support.sql(shop, standby, "SELECT pg_wal_replay_resume()")
-    support.by_hand(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')
+    support.run_shell_on_node(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')
 
 
 @only_local  # PostgreSQL's own behaviour, and it takes six restarts
@@ -309,7 +309,7 @@ def test_readable_secrets_are_found_and_fixed(folder: Path, haop: Haop) -> None:
         path.parent.mkdir(exist_ok=True)
         path.touch()
         path.chmod(0o644)
-    support.give_to_servers(cluster)
+    support.chown_to_server_user(cluster)
     found = {f.message.split()[0] for f in examine(cluster.project).findings if f.code == "secrets-readable"}
     assert {str(path.relative_to(cluster.project.root)) for path in (*folders, *files)} <= found
     doctor(haop, cluster, "--fix")
@@ -346,12 +346,12 @@ def test_doctor_examines_broken_project(folder: Path, haop: Haop) -> None:
 
 def with_missing_major(config: str) -> str:
     """Change the text of haop.toml to a PostgreSQL version that is not installed."""
-    missing = next(major for major in (16, 17, 15, 18) if major not in support.available())
+    missing = next(major for major in (16, 17, 15, 18) if major not in support.installed_majors())
     return "\n".join(f"postgres = {missing}" if line.startswith("postgres =") else line for line in config.splitlines())
 
 
 @pytest.mark.quick
-def test_unreachable_docker_is_a_finding(folder: Path, haop: Haop, no_engine: None) -> None:
+def test_unreachable_docker_is_a_finding(folder: Path, haop: Haop, no_docker: None) -> None:
     done = haop("init", "shop", "--runtime", "compose", "--postgres", "18", "--first-port", str(support.free_ports(3)))
     assert done.code == 0, done.err
     cluster = Cluster.of(load(folder / "shop"))

@@ -32,11 +32,11 @@ def ignore_event(event: str, node: str) -> None:
 
 @contextmanager
 def served_by_hand(cluster: Cluster, node: str) -> Iterator[None]:
-    with support.started_by_hand(cluster, node):
+    with support.started_outside_haop(cluster, node):
         try:
             wait_until(lambda: cluster.runtime.state(node).intruder, deadline=60, waiting_for=f"{node} by hand")
         except HaopError as error:
-            log = support.by_hand(cluster, node, 'cat "$PGDATA.log" || true')
+            log = support.run_shell_on_node(cluster, node, 'cat "$PGDATA.log" || true')
             raise AssertionError(log) from error
         yield
 
@@ -65,11 +65,15 @@ def shop(shared: Cluster) -> Cluster:
 @pytest.mark.core("local", "compose")
 def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, _ = fenced
-    support.by_hand(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
-    log = support.by_hand(cluster, old, f'{_START} >/dev/null 2>&1 && exit 9; cat "$PGDATA.log"; rm "$PGDATA.log"')
+    support.run_shell_on_node(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
+    log = support.run_shell_on_node(
+        cluster, old, f'{_START} >/dev/null 2>&1 && exit 9; cat "$PGDATA.log"; rm "$PGDATA.log"'
+    )
     assert "FENCED by haop: another node may be primary; see FENCED.txt, or" in log
     assert f"haop rejoin {old}" in log
-    single_user = support.by_hand(cluster, old, 'echo | postgres --single -D "$PGDATA" postgres 2>&1 || echo no')
+    single_user = support.run_shell_on_node(
+        cluster, old, 'echo | postgres --single -D "$PGDATA" postgres 2>&1 || echo no'
+    )
     assert f"haop rejoin {old}" in single_user
     assert single_user.endswith("no\n")
     note = (support.streaming(cluster).data.read(old, _NOTE) or b"").decode()
@@ -144,12 +148,12 @@ def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -
     """An interrupted pg_rewind has copied the primary's unfenced postgresql.auto.conf, so PostgreSQL would start."""
     old = support.primary_of(shop)
     support.streaming(shop).data.fence(old)
-    support.by_hand(shop, old, f'echo {word} >"$PGDATA.fence"; echo "{word}: why" >"$PGDATA.fence.why"')
+    support.run_shell_on_node(shop, old, f'echo {word} >"$PGDATA.fence"; echo "{word}: why" >"$PGDATA.fence.why"')
     with served_by_hand(shop, old):
         found = status.observe(shop)
         assert ("fence-broken", old) in {(each.code, each.node) for each in found.findings}
         support.streaming(shop).data.enforce(old)
         assert not server_on_data(shop, old)
     assert b"FENCED by haop" in (support.streaming(shop).data.read(old, _CONF) or b""), "and sealed again"
-    support.by_hand(shop, old, 'echo fenced >"$PGDATA.fence"')
+    support.run_shell_on_node(shop, old, 'echo fenced >"$PGDATA.fence"')
     reinstate(support.streaming(shop), old)

@@ -201,24 +201,24 @@ def test_lost_slot_and_removed_wal_are_reported(shop: Cluster) -> None:
     for advice in (hint(lost), hint(removed)):
         assert advice == f"clone it again: haop rebuild {standby}"
     shop.runtime.stop(standby)
-    support.by_hand(shop, standby, 'mv "$PGDATA" "$(dirname "$PGDATA")/moved-away"')
+    support.run_shell_on_node(shop, standby, 'mv "$PGDATA" "$(dirname "$PGDATA")/moved-away"')
     for setting in limits:
         support.sql(shop, primary, f"ALTER SYSTEM RESET {setting}")
     support.sql(shop, primary, "SELECT pg_reload_conf()")
     assert_up_repairs(shop)
-    support.by_hand(shop, standby, 'rm -r "$(dirname "$PGDATA")/moved-away"')
+    support.run_shell_on_node(shop, standby, 'rm -r "$(dirname "$PGDATA")/moved-away"')
 
 
 def test_disabled_checksums_are_reported(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
-    support.by_hand(shop, standby, 'pg_checksums --disable -D "$PGDATA"')
+    support.run_shell_on_node(shop, standby, 'pg_checksums --disable -D "$PGDATA"')
     up(shop, Quiet())
     found = await_finding(shop, "checksums-off")
     assert found.message == f"no data checksums on {standby}"
     assert "pg_checksums --enable" in hint(found)
     shop.runtime.stop(standby)
-    support.by_hand(shop, standby, 'pg_checksums --enable -D "$PGDATA"')
+    support.run_shell_on_node(shop, standby, 'pg_checksums --enable -D "$PGDATA"')
 
 
 def test_interrupted_drill_is_reported_until_up(shop: Cluster) -> None:
@@ -282,7 +282,7 @@ def test_other_cluster_on_node_port_is_reported_as_foreign(shop: Cluster, folder
         mistaken = Cluster.of(replace(shop.project, spec=spec))
         found = await_finding(mistaken, "foreign-node", agreed=False)  # this project exists only in memory
     finally:
-        support.end(other)
+        support.destroy(other)
     assert found.severity is Severity.ERROR
     assert "clone it again: haop up" in hint(found)
 

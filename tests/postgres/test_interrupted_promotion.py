@@ -62,7 +62,7 @@ def test_standby_killed_during_promotion_is_promoted_again(shop: Cluster, script
     shop.runtime.kill(standby)
     was, new = f"{before:08X}", f"{before + 1:08X}"
     values = {"segment": segment, "rest": segment[8:], "was": was, "new": new, "old": before, "at": at}
-    support.by_hand(shop, standby, script.format(**values))
+    support.run_shell_on_node(shop, standby, script.format(**values))
     # Once it has created its timeline it may have accepted writes; its files do not show whether it has.
     assert (shop.engine.role_on_disk(standby) is Role.STANDBY) is (recorded and script == NO_SIGNAL)
     with pytest.raises(NoPrimary) as raised:

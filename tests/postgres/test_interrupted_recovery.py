@@ -38,7 +38,7 @@ def ignore_event(event: str, node: str) -> None:
 def crash_and_stop(cluster: Cluster, node: str) -> None:
     support.sql(cluster, node, f"CREATE TABLE paid AS SELECT generate_series(1, {ROWS}) AS id")
     cluster.runtime.kill(node)
-    assert "shut down in recovery" in support.by_hand(cluster, node, STOP_DURING_RECOVERY)
+    assert "shut down in recovery" in support.run_shell_on_node(cluster, node, STOP_DURING_RECOVERY)
     assert shutdown_checkpoint(support.streaming(cluster), node) is None
 
 
@@ -90,7 +90,7 @@ def test_standby_stopped_during_promotion_stays_standby(shop: Cluster) -> None:
     ((segment,),) = support.sql(shop, primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
     begun = f"{int(str(segment)[:8], 16) + 1:08X}{str(segment)[8:]}"
     shop.runtime.stop(node)
-    support.by_hand(shop, node, f'cd "$PGDATA"; cp -p pg_wal/{segment} pg_wal/{begun}; rm standby.signal')
+    support.run_shell_on_node(shop, node, f'cd "$PGDATA"; cp -p pg_wal/{segment} pg_wal/{begun}; rm standby.signal')
     support.streaming(shop).data.fence(primary)
     assert started_as(shop, node) is Role.STANDBY
     assert failover.execute(shop, None, ignore_event).node == node

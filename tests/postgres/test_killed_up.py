@@ -126,4 +126,4 @@ def kill_and_complete(folder, runtime, what, at, sooner=(None, None)):
         support.print_logs(cluster)
         raise
     finally:
-        support.end(cluster)
+        support.destroy(cluster)

@@ -98,7 +98,7 @@ def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major:
 def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         for step in ("set up roles", "to stream"):
-            progress = support.Stopping(cluster, step)
+            progress = support.StopNodeAtStep(cluster, step)
             assert up(cluster, progress).health is Health.HEALTHY
             assert progress.stopped
 
@@ -139,7 +139,7 @@ def test_down_with_volumes_frees_shared_memory_of_killed_servers(folder: Path) -
         support.crash(cluster)
         assert keys <= shared_memory(), "SIGKILL leaves it"
         up(cluster, Quiet())
-        support.by_hand(cluster, "db2", 'kill -9 "$(head -n 1 "$PGDATA/postmaster.pid")"')
+        support.run_shell_on_node(cluster, "db2", 'kill -9 "$(head -n 1 "$PGDATA/postmaster.pid")"')
         down(cluster, Quiet(), volumes=True, report=print)
         assert not keys & shared_memory()
 
@@ -170,11 +170,11 @@ def test_ctrl_c_stops_clone_and_next_up_completes(folder: Path, runtime: str) ->
         support.await_health(cluster)
         data = data_of(cluster, "db2")
         left = [data, f"{data}.fence.room"] if runtime == "local" else [data, f"{data}.fence.room", f"{data}.lock"]
-        assert support.by_hand(cluster, "db2", 'ls -d "$PGDATA"*').splitlines() == left
+        assert support.run_shell_on_node(cluster, "db2", 'ls -d "$PGDATA"*').splitlines() == left
 
 
 def data_of(cluster: Cluster, node: str) -> str:
-    return support.by_hand(cluster, node, 'echo "$PGDATA"').strip()
+    return support.run_shell_on_node(cluster, node, 'echo "$PGDATA"').strip()
 
 
 def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -190,7 +190,7 @@ def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch:
         assert cluster.runtime.state("db1").state is State.RUNNING
         assert cluster.runtime.state("db2").state is not State.RUNNING
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
 
 
 @only_local

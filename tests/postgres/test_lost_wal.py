@@ -61,7 +61,7 @@ def damage_sent_wal(cluster: Cluster, old: str, standby: str, *, stop: bool) -> 
         cluster.runtime.stop(standby)
     cluster.runtime.kill(old)
     at = Lsn.parse(str(begin)).position % 2**24 + 8192
-    support.by_hand(
+    support.run_shell_on_node(
         cluster,
         old,
         f'printf haop-test-damage | dd of="$PGDATA/pg_wal/{name}" bs=1 seek={at // 8192 * 8192} conv=notrunc',

@@ -107,7 +107,7 @@ def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     if support.primary_of(shop) == "db1":
         fail_over(shop)
     shop.runtime.stop("db1")
-    support.set_aside(shop, "db1")
+    support.delete_data(shop, "db1")
     shop.runtime.stop("db2")
     script = shop.project.stack / "node.sh"
     rendered = script.read_text()
@@ -126,7 +126,7 @@ def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
 def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
     side = home(shop, standby) / "data.clone"
     create_file(shop, side, "left-over")
     assert start_and_decide(shop, standby).startswith("clone: ")
@@ -140,7 +140,7 @@ def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
     started = support.sql(shop, primary, "SELECT pg_postmaster_start_time()")
     shop.runtime.stop(standby)
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
     side, data = home(shop, standby) / "data.clone", home(shop, standby) / "data"
     shop.runtime.start(shop.engine.services()[standby])
     wait_until((side / "base" / "1").exists, deadline=20, pause=0.0005, waiting_for="the clone to be half made")
@@ -160,7 +160,7 @@ def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
 def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
     data = home(shop, standby) / "data"
     create_file(shop, data, "notes.txt")
     assert "has files, but is not a PostgreSQL data directory" in start_refused(shop, standby)
@@ -199,7 +199,7 @@ def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     await_streaming(shop, standby)
     assert support.sql(shop, standby, "SHOW max_connections") == [("117",)]
     shop.runtime.stop(standby)
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
     assert start_and_decide(shop, standby).startswith("clone: ")
     await_streaming(shop, standby)
     assert "max_connections = 117 as on the primary" in support.streaming(shop).last_decision(standby)
@@ -223,7 +223,7 @@ def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     assert not_restarted.value.hint == f"clone it again: haop rebuild {standby}"
     hints = {each.code: each.hint or "" for each in found.findings if each.node == standby}
     assert {code for code, hint in hints.items() if f"haop rebuild {standby}" in hint} == {"fenced", "slot-inactive"}
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
 
 
 def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
@@ -279,7 +279,7 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
         with pytest.raises(HaopError, match="cannot flush the rewound data: Input/output error"):
             rejoin.rejoin(shop, old, ignore_event)
     assert shop.runtime.state(old).needs_rebuild
-    support.set_aside(shop, old)
+    support.delete_data(shop, old)
 
 
 @pytest.mark.core
@@ -352,7 +352,7 @@ def test_fence_marker_is_outside_data_directory_and_not_cloned(shop: Cluster) ->
     marker = home(shop, old) / "data.fence"
     assert marker.read_text() == "fenced\n"
     assert not list((home(shop, old) / "data").glob("*fence*"))
-    support.set_aside(shop, old)
+    support.delete_data(shop, old)
     support.local(shop)._folders.mark(new, "reinstate")
     assert start_and_decide(shop, old).startswith(f"clone: {new} is primary on timeline ")
     await_streaming(shop, old)
@@ -364,7 +364,7 @@ def test_fence_marker_is_outside_data_directory_and_not_cloned(shop: Cluster) ->
 def foreign_data(cluster: Cluster, node: str, maker: Cluster) -> None:
     """Replace a node's data directory with a new one from the initdb of `maker`."""
     cluster.runtime.stop(node)
-    support.set_aside(cluster, node)
+    support.delete_data(cluster, node)
     argv = (str(support.local(maker)._bindir / "initdb"), "-N", "-U", "postgres", "-A", "reject", "--locale=C", "-D")
     run((*argv, str(home(cluster, node) / "data")), run_as=support.local(cluster).run_as, cwd=Path("/"))
 
@@ -375,7 +375,7 @@ def test_data_of_another_cluster_is_refused_by_the_script_and_by_up(shop: Cluste
     assert "belongs to another cluster" in start_refused(shop, standby)
     with pytest.raises(Refused, match="belongs to another cluster"):
         up(shop, Quiet())
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
 
 
 def test_data_of_another_major_version_is_refused_by_the_script_and_by_up(folder: Path, haop: Haop) -> None:

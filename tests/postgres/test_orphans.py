@@ -80,7 +80,7 @@ def data(folder: Path) -> Iterator[tuple[Cluster, Path]]:
     cluster = support.make_project(folder / "shop")
     data = cluster.project.state / "local" / "db1" / "data"
     data.mkdir(parents=True)
-    support.give_to_servers(cluster)
+    support.chown_to_server_user(cluster)
     yield cluster, data
     for pid in _pids_with_cwd(data):
         os.kill(int(pid), signal.SIGKILL)

@@ -131,7 +131,7 @@ def test_impostor_on_node_port_gets_no_password(folder: Path) -> None:
             cluster.runtime.start(cluster.services()["db2"])
             wait_until(lambda: there.asked > before, deadline=30, waiting_for="the node script to ask its peer")
         finally:
-            support.end(cluster)
+            support.destroy(cluster)
         assert there.passwords == []
 
 
@@ -160,7 +160,7 @@ def test_configured_bindir_never_runs_as_root(folder: Path) -> None:
         assert len(calls) > 5, "they did run"
         assert [line for line in calls if line.startswith("0 ")] == []
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
 
 
 def test_logs_can_be_read_while_first_up_creates_directories(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -177,7 +177,7 @@ def test_logs_can_be_read_while_first_up_creates_directories(folder: Path, monke
     try:
         cluster.runtime.start(cluster.services()["db1"])
     finally:
-        support.end(cluster)
+        support.destroy(cluster)
     assert bool(reads) == (os.geteuid() == 0)
     assert not any(reads), "nothing has run yet"
 

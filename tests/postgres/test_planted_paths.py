@@ -65,7 +65,7 @@ def used_paths() -> Iterator[tuple[Cluster, list[str]]]:
                 assert_succeeded(command, done)
             yield cluster, _resolve_paths(root, record.read_text().splitlines())
         finally:
-            support.end(cluster)
+            support.destroy(cluster)
 
 
 def _resolve_paths(root: Path, recorded: list[str]) -> list[str]:

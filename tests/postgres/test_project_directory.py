@@ -106,4 +106,4 @@ def test_project_in_git_repository_warns_of_git_clean(folder: Path, haop: Haop, 
         errors = [haop("-C", "elsewhere", "up").err for _ in range(2)]
         assert ["git clean -x" in text for text in errors] == [True, False]
     finally:
-        support.end(Cluster.of(load(elsewhere)))
+        support.destroy(Cluster.of(load(elsewhere)))

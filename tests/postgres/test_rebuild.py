@@ -28,7 +28,9 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
     yield shared
     assert up(shared, Quiet()).health is Health.HEALTHY
     standby = support.standby_of(shared)
-    left = support.by_hand(shared, standby, 'cd "$(dirname "$PGDATA")"; ls -d *.clone *.replaced *.fence || true')
+    left = support.run_shell_on_node(
+        shared, standby, 'cd "$(dirname "$PGDATA")"; ls -d *.clone *.replaced *.fence || true'
+    )
     assert not left
 
 
@@ -53,7 +55,7 @@ def diverge_and_fail_over(cluster: Cluster, secret: str) -> tuple[str, str]:
 
 def write_fence_marker(cluster: Cluster, node: str, word: str) -> None:
     """Write the marker that a fence or an interrupted rewind leaves next to the data directory."""
-    support.by_hand(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')
+    support.run_shell_on_node(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')
 
 
 def restarts_automatically(cluster: Cluster, node: str) -> bool:
@@ -105,7 +107,7 @@ def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
         records = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=True)
         assert "COMMIT" in records.stdout
         assert not records.stderr
-    assert support.by_hand(shop, old, 'ls -A "$PGDATA.discarded"') == ""
+    assert support.run_shell_on_node(shop, old, 'ls -A "$PGDATA.discarded"') == ""
     (event,) = (e for e in shop.project.events() if e.action == "rejoin" and name in (e.detail or ""))
     assert event.node == old
 
@@ -150,7 +152,7 @@ def test_rebuild_reports_progress_of_base_backup(shop: Cluster, monkeypatch: pyt
 def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
-    support.by_hand(shop, standby, 'touch "$PGDATA/as-it-was"')
+    support.run_shell_on_node(shop, standby, 'touch "$PGDATA/as-it-was"')
     support.sql(shop, primary, f"ALTER ROLE {role} NOREPLICATION")
     with pytest.raises(HaopError, match=rf"rebuild of {standby} failed: .*; the old data are unchanged") as failed:
         rejoin.rebuild(shop, standby, Quiet())
@@ -185,7 +187,7 @@ def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Clus
     assert any(b"only-the-rebuilt-node-knew-this" in path.read_bytes() for path in salvaged(shop)[name].glob("0*"))
     shop.runtime.stop(old)
     write_fence_marker(shop, old, "rewinding")
-    support.by_hand(shop, old, 'rm "$PGDATA/global/pg_control"')
+    support.run_shell_on_node(shop, old, 'rm "$PGDATA/global/pg_control"')
     rejoin.rebuild(shop, old, Quiet())
     assert shop.engine.observe().streams(old)
 
@@ -232,9 +234,9 @@ def test_a_rebuild_interrupted_at_its_renames_is_completed_by_the_next_start(sho
     standby = support.standby_of(shop)
     for state, (script, decision) in RENAMES.items():
         shop.runtime.stop(standby)
-        support.by_hand(shop, standby, script)
+        support.run_shell_on_node(shop, standby, script)
         shop.runtime.start(shop.engine.services()[standby])
         wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for=f"{standby} to stream")
         assert support.streaming(shop).last_decision(standby).startswith(decision), state
-        siblings = support.by_hand(shop, standby, 'cd "$(dirname "$PGDATA")"; ls')
+        siblings = support.run_shell_on_node(shop, standby, 'cd "$(dirname "$PGDATA")"; ls')
         assert not {"data.clone", "data.replaced", "data.fence"} & set(siblings.split()), state

@@ -96,7 +96,9 @@ def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None
         Health.DEGRADED,
         ["fenced", "slot-inactive"],
     )
-    assert "shut down" in support.by_hand(shop, old, 'pg_controldata -D "$PGDATA"'), "it has recovered, and no more"
+    assert "shut down" in support.run_shell_on_node(shop, old, 'pg_controldata -D "$PGDATA"'), (
+        "it has recovered, and no more"
+    )
     support.sql(shop, new, f"GRANT {grant} TO {role}")
     assert start_rejoin(support.streaming(shop), old, rebuild=True) == f"started to clone {new}"
     shop.engine.await_streaming(frozenset({old}), 120)
@@ -228,7 +230,7 @@ def test_crashed_primary_is_rewound_even_without_divergence(shop: Cluster) -> No
     assert done.complete
     support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
     ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
-    support.by_hand(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
+    support.run_shell_on_node(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
     rejoin.rejoin(shop, old, ignore_event)
     assert_replicates(shop, old, "after_the_crash")
     assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]

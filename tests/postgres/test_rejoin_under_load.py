@@ -26,7 +26,7 @@ def test_a_primary_killed_under_load_is_rewound(runtime, folder):
         fail_over_under_load(shop)
         assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
-        assert support.by_hand(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
+        assert support.run_shell_on_node(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
 
 
 @only_local  # the node script is the same in a container
@@ -36,24 +36,26 @@ def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, f
         support.sql(shop, "db2", "SELECT pg_create_physical_replication_slot('holds_all', true)")
         fail_over_under_load(shop)
         support.sql(shop, "db2", "CHECKPOINT")
-        support.by_hand(shop, "db2", 'truncate --size=0 "$PGDATA"/pg_wal/00000001????????????????')
+        support.run_shell_on_node(shop, "db2", 'truncate --size=0 "$PGDATA"/pg_wal/00000001????????????????')
         assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)
 
 
 @only_local  # the node script is the same in a container
 def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
-    if problem := disks.no_disks():
+    if problem := disks.skip_reason():
         pytest.skip(problem)
     settings = {**SETTINGS, "wal_recycle": "off"}  # pg_rewind copies the primary's spare segments, too
     shop = support.make_project(folder / "shop", runtime=runtime, parameters=settings)
     with disks.small_disks(shop, ["db1"], folder), support.running(shop):
         fail_over_under_load(shop)
         disks.fill(shop, "db1")
-        support.by_hand(shop, "db1", 'truncate --size=-64K "$PGDATA.filler"')  # for the fence marker and the log
+        support.run_shell_on_node(
+            shop, "db1", 'truncate --size=-64K "$PGDATA.filler"'
+        )  # for the fence marker and the log
         with pytest.raises(HaopError, match="No space left on device"):
             rejoin.rejoin(shop, "db1", ignore_event)
         assert not shop.runtime.state("db1").needs_rebuild
-        disks.clear(shop, "db1")
+        disks.remove_filler(shop, "db1")
         assert rejoin.rejoin(shop, "db1", ignore_event).startswith("rewind: diverged at ")
         await_rows(shop, "db1", 7)

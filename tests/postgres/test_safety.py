@@ -101,11 +101,11 @@ def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) 
         with pytest.raises(Refused, match=f"{first} may lack acknowledged writes: no answer from {second}"):
             _ = Failover(engine, None, policy).plan
         assert Failover(engine, first, policy).plan.node == first, "an operator may decide"
-        support.by_hand(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
+        support.run_shell_on_node(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
         with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {second} does not answer"):
             failover.execute(shop, None, ignore_event)
         assert shop.engine.observe().primaries == ()
-        support.by_hand(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
+        support.run_shell_on_node(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
         assert failover.execute(shop, None, ignore_event).node == first
     finally:
         shop.runtime.resume(second)

@@ -42,7 +42,7 @@ def ignore_event(event: str, node: str) -> None:
 @pytest.fixture(scope="module")
 def shared(runtime: str) -> Iterator[Cluster]:
     # A path with characters that are special to a shell (initdb runs one) and to PostgreSQL's % substitution.
-    copied = runtime == "local" and support.needs_a_copy(support.available()[-1])
+    copied = runtime == "local" and support.needs_a_copy(support.installed_majors()[-1])
     name = "it's 100%p" if copied else "it's 100%p, $HOME"
     with support.folder() as folder, support.running(support.make_project(folder / name, runtime=runtime)) as cluster:
         yield cluster
@@ -100,7 +100,7 @@ def log(cluster: Cluster, node: str) -> str:
 
 
 def salvage_directory(cluster: Cluster, node: str) -> str:
-    return support.by_hand(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
+    return support.run_shell_on_node(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
 
 
 @pytest.mark.core
@@ -147,7 +147,7 @@ def test_salvage_logs_no_missing_file_errors(shop: Cluster) -> None:
 
 def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster) -> None:
     old, standby = diverge(shop)
-    support.by_hand(shop, old, 'rm -rf "$PGDATA/pg_wal"')
+    support.run_shell_on_node(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     done = failover.execute(shop, None, ignore_event)
     assert done.node == standby
     assert row_counts(shop, standby) == (0, 0)
@@ -157,7 +157,7 @@ def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster)
     assert f"WAL after {found.reached} may be missing on {standby} (it would be in pg_wal of {old}): " in found.summary
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert found.summary in (event.detail or "")
-    support.set_aside(shop, old)
+    support.delete_data(shop, old)
     shop.runtime.start(shop.engine.services()[old])
     shop.engine.await_streaming(frozenset({old}), 120)
 
@@ -166,13 +166,13 @@ def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster)
 def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
     monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
-    support.by_hand(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
+    support.run_shell_on_node(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {standby} may lack") as raised:
         failover.execute(shop, None, ignore_event)
     assert "--accept-loss" in (raised.value.hint or "")
     assert shop.engine.observe().primaries == ()
     # The WAL is readable again, so --accept-loss is not needed.
-    support.by_hand(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
+    support.run_shell_on_node(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
     done = failover.execute(shop, None, ignore_event)
     assert done.fence == (), "it was fenced already"
     assert row_counts(shop, standby) == (ROWS + 1, ROWS + 1)
@@ -181,13 +181,13 @@ def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monke
 def test_accept_loss_promotes_unconfirmed_standby(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
     monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
-    support.by_hand(shop, old, 'rm -rf "$PGDATA/pg_wal"')
+    support.run_shell_on_node(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     with pytest.raises(HaopError, match="no standby promoted"):
         failover.execute(shop, None, ignore_event)
     done = failover.execute(shop, None, ignore_event, accept_loss=True)
     assert done.node == standby
     assert row_counts(shop, standby) == (0, 0)
-    support.set_aside(shop, old)
+    support.delete_data(shop, old)
     shop.runtime.start(shop.engine.services()[old])
     shop.engine.await_streaming(frozenset({old}), 120)
 
@@ -217,7 +217,7 @@ def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
 def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
     """Overwrite bytes of the dead node's WAL at an LSN."""
     name = f"{timeline:08X}{at.position >> 32:08X}{(at.position & 0xFFFFFFFF) >> 24:08X}"
-    support.by_hand(
+    support.run_shell_on_node(
         cluster,
         node,
         f'printf haop-test-damage | dd of="$PGDATA/pg_wal/{name}" bs=1 seek={at.position % 2**24} conv=notrunc',
@@ -302,7 +302,7 @@ def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
         replication.override(link, "restore_command", "test -f /lent/%f")
-    support.by_hand(shop, standby, 'mkdir -p "$PGDATA.lent"')
+    support.run_shell_on_node(shop, standby, 'mkdir -p "$PGDATA.lent"')
     shop.runtime.stop(standby)
     shop.runtime.start(shop.engine.services()[standby])
     shop.engine.await_streaming(frozenset({standby}), 60)
@@ -371,7 +371,7 @@ def test_promotion_cleanup_keeps_operators_restore_command(shop: Cluster) -> Non
     support.sql(shop, primary, "ALTER SYSTEM SET restore_command = 'cp /archive/%f %p'")
     support.sql(shop, primary, "SELECT pg_reload_conf()")
     support.streaming(shop).tidy_promotion(primary)
-    settings = support.by_hand(shop, primary, 'cat "$PGDATA/postgresql.auto.conf"')
+    settings = support.run_shell_on_node(shop, primary, 'cat "$PGDATA/postgresql.auto.conf"')
     assert "cp /archive/%f %p" in settings
     support.sql(shop, primary, "ALTER SYSTEM RESET restore_command")
     support.sql(shop, primary, "SELECT pg_reload_conf()")
@@ -391,12 +391,12 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
         support.sql(cluster, "db2", "INSERT INTO paid SELECT generate_series(2001, 3000)")
         support.streaming(cluster).data.fence("db2")
         cluster.runtime.resume("db3")
-        support.by_hand(cluster, "db2", HIDE)
+        support.run_shell_on_node(cluster, "db2", HIDE)
         with connected(cluster.runtime.endpoint("db3"), cluster.accounts.admin) as link:
             found = salvage_wal(support.streaming(cluster).data, ["db1", "db2"], "db3", link)
         assert (found.node, found.complete, found.missing_bytes) == ("db1", False, None)
         assert "another node may have been the last primary: db2" in found.summary
-        support.by_hand(cluster, "db2", SHOW)
+        support.run_shell_on_node(cluster, "db2", SHOW)
         done = failover.execute(cluster, "db3", ignore_event)
         assert [(found.node, found.complete) for found in done.salvaged] == [("db2", True)], done.salvaged[0].summary
         assert row_counts(cluster, "db3") == (3000, 3000)
@@ -414,7 +414,7 @@ def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, mo
         assert failover.execute(cluster, "db2", ignore_event).node == "db2"
         support.sql(cluster, "db2", "INSERT INTO paid SELECT generate_series(1, 1000)")
         cluster.runtime.kill("db2")
-        support.by_hand(cluster, "db2", 'rm -rf "$PGDATA"/*')
+        support.run_shell_on_node(cluster, "db2", 'rm -rf "$PGDATA"/*')
         cluster.runtime.resume("db3")
         with monkeypatch.context() as patched:
             patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({"db3"}))
@@ -435,7 +435,7 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     assert failover.execute(shop, None, ignore_event).node == standby
     support.sql(shop, standby, "INSERT INTO paid VALUES (1)")
     shop.runtime.kill(standby)
-    support.by_hand(shop, standby, 'rm -rf "$PGDATA"/*')
+    support.run_shell_on_node(shop, standby, 'rm -rf "$PGDATA"/*')
     with pytest.raises(
         NoPrimary, match=f"cannot make {old} primary again: {standby} may have been primary since"
     ) as refused:
@@ -449,7 +449,7 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     assert row_counts(shop, old) == (0, 0)
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert "the writes of later primaries are lost" in (event.detail or "")
-    support.set_aside(shop, standby)
+    support.delete_data(shop, standby)
     shop.runtime.start(shop.engine.services()[standby])
     shop.engine.await_streaming(frozenset({standby}), 120)
 
@@ -473,7 +473,9 @@ def test_salvage_skips_node_that_was_rejoining(folder: Path, runtime: str, word:
         cluster.runtime.kill("db1")
         second = failover.execute(cluster, None, ignore_event).node
         third = next(node for node in ("db2", "db3") if node != second)
-        support.by_hand(cluster, "db1", f'echo {word} >"$PGDATA.fence"; echo why >"$PGDATA.fence.why"; {HIDE}')
+        support.run_shell_on_node(
+            cluster, "db1", f'echo {word} >"$PGDATA.fence"; echo why >"$PGDATA.fence.why"; {HIDE}'
+        )
         wait_until(lambda: cluster.engine.observe().streams(third), deadline=60, waiting_for=f"{third} to stream")
         support.sql(cluster, second, "CREATE TABLE late AS SELECT 1 AS id")
         cluster.runtime.kill(second)

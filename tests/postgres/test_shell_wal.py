@@ -50,7 +50,7 @@ class Written:
 
 @pytest.fixture(scope="module", params=(15, 18))
 def written(request: pytest.FixtureRequest) -> Iterator[Written]:
-    if request.param not in support.available():
+    if request.param not in support.installed_majors():
         pytest.skip(f"PostgreSQL {request.param} is not on this machine")
     with support.folder() as folder:
         server = Server(folder, request.param)

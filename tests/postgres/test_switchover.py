@@ -268,7 +268,7 @@ def test_control_file_parser_matches_pg_controldata(shop: Cluster) -> None:
     name = support.standby_of(shop)
     shop.runtime.stop(name)
     read = control.parse(support.streaming(shop).data.read(name, control.PATH) or b"")
-    output = support.by_hand(shop, name, 'pg_controldata -D "$PGDATA"')
+    output = support.run_shell_on_node(shop, name, 'pg_controldata -D "$PGDATA"')
     fields = dict(line.split(":", 1) for line in output.splitlines() if ":" in line)
     assert fields["Latest checkpoint location"].strip() == str(read.checkpoint)
     assert fields["Database cluster state"].strip() == "shut down in recovery"

@@ -45,12 +45,12 @@ def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runt
             )
             == 2
         )
-        support.by_hand(cluster, "db2", HIDE)
+        support.run_shell_on_node(cluster, "db2", HIDE)
         cluster.runtime.resume("db3")
         assert failover.execute(cluster, "db3", ignore_event, accept_loss=True).node == "db3"
         assert timeline(cluster, "db3") == 3
         assert support.sql(cluster, "db3", "SHOW restore_command") == [("",)]
-        support.by_hand(cluster, "db2", SHOW)
+        support.run_shell_on_node(cluster, "db2", SHOW)
         # db1 has never seen timeline 2, and must fetch its history file too.
         assert rejoin.rejoin(cluster, "db1", ignore_event)
         summary = rejoin.rejoin(cluster, "db2", ignore_event)
@@ -71,11 +71,11 @@ def test_timelines_with_same_id_are_distinguished(folder: Path, runtime: str) ->
         cluster.runtime.stop("db1")
         cluster.runtime.stop("db2")
         # db1 becomes a standby, and is promoted to the same timeline ID at another LSN.
-        support.by_hand(cluster, "db1", ': >"$PGDATA/standby.signal"')
+        support.run_shell_on_node(cluster, "db1", ': >"$PGDATA/standby.signal"')
         cluster.runtime.start(cluster.engine.services()["db1"])
         wait_until(lambda: cluster.engine.observe().standbys, deadline=60, waiting_for="db1 to answer")
         support.sql(cluster, "db1", "SELECT pg_promote()")
-        support.by_hand(cluster, "db2", ': >"$PGDATA/standby.signal"')
+        support.run_shell_on_node(cluster, "db2", ': >"$PGDATA/standby.signal"')
         assert timeline(cluster, "db1") == 2
         with pytest.raises(HaopError, match="its timeline 2 has another history"):
             rejoin.rejoin(cluster, "db2", ignore_event)
@@ -108,7 +108,7 @@ def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> N
 
         for node in ("db2", "db3"):
             cluster.runtime.stop(node)
-            support.by_hand(cluster, node, ': >"$PGDATA/standby.signal"')
+            support.run_shell_on_node(cluster, node, ': >"$PGDATA/standby.signal"')
         for node in ("db2", "db3"):
             cluster.runtime.start(cluster.engine.services()[node])
         wait_until(lambda: len(cluster.engine.observe().standbys) == 2, deadline=60, waiting_for="both to answer")

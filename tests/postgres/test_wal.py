@@ -31,7 +31,7 @@ class Server:
         self.data = folder / "data"
         self.port = support.free_ports(1)
         self._run_as = preflight.choose(None, folder)
-        self.programs = support.programs(major, self._run_as, folder)
+        self.programs = support.runnable_bindir(major, self._run_as, folder)
         folder.chmod(0o777)
         self._do("initdb", "-D", str(self.data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--wal-segsize=1")
         with (self.data / "postgresql.conf").open("a") as file:
@@ -128,7 +128,7 @@ def write_wal(server: Server, turns: int) -> list[Lsn]:
 @pytest.fixture(scope="module", params=(15, 18))
 def killed(request: pytest.FixtureRequest) -> Iterator[tuple[Server, list[Lsn]]]:
     """A server that has crashed, recovered and crashed again."""
-    if request.param not in support.available():
+    if request.param not in support.installed_majors():
         pytest.skip(f"PostgreSQL {request.param} is not on this machine")
     with support.folder() as folder:
         server = Server(folder, request.param)
@@ -277,7 +277,7 @@ def test_wal_beyond_damage_is_found(killed: tuple[Server, list[Lsn]], damage: Ca
 
 def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
     with support.folder() as folder:
-        server = Server(folder, max(support.available()))
+        server = Server(folder, max(support.installed_majors()))
         server.start()
         wal = server.data / "pg_wal"
         with server.connect() as link:
@@ -302,7 +302,7 @@ def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
 @pytest.mark.parametrize("major", [15, 18])
 def test_crash_while_writing_leaves_no_wal_beyond_end(major: int) -> None:
     """A crash within a multi-page record, while other backends write theirs, does not count as damage."""
-    if major not in support.available():
+    if major not in support.installed_majors():
         pytest.skip(f"PostgreSQL {major} is not on this machine")
     with support.folder() as folder:
         server = Server(folder, major)

@@ -11,7 +11,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from tests.releases.tour import json_keys
-from tests.releases.versions import TODAY, released
+from tests.releases.versions import CURRENT, released
 
 FOLDER = Path(__file__).with_suffix("")
 KINDS = ("commands", "configuration", "django", "events", "exit-codes", "findings", "metrics", "variables")
@@ -35,7 +35,7 @@ def main() -> None:
     parser.add_argument("--json", choices=("local", "compose", "hosts"))
     parser.add_argument("--commit")
     options = parser.parse_args()
-    with released(options.commit) if options.commit else nullcontext(TODAY) as version:
+    with released(options.commit) if options.commit else nullcontext(CURRENT) as version:
         runtime = options.json
         found = {f"json-{runtime}": json_keys(version, runtime)} if runtime else version.script("names.py", cwd=FOLDER)
     for kind, names in found.items():

@@ -16,17 +16,17 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.conftest import REQUIRED, require_compose
 from tests.releases.versions import (
+    CURRENT,
     FIRST,
     RELEASES,
     SECOND,
-    TODAY,
     Version,
     append,
+    baseline_exit_code,
+    baseline_findings,
     project_of,
     released,
     start,
-    usual_code,
-    usual_problems,
 )
 
 pytestmark = pytest.mark.timeout(1500)
@@ -55,8 +55,8 @@ def events(version: Version, project: Path) -> list[dict]:
 
 def healthy_primary(project: Path, *command: str, old_guard: bool = False) -> str:
     """Runs a command that prints the status, which must have no new problem."""
-    status = TODAY.json(project, *command, code=usual_code(project))
-    assert {each["code"] for each in status["findings"] if each["severity"] != "info"} == usual_problems(project)
+    status = CURRENT.json(project, *command, code=baseline_exit_code(project))
+    assert {each["code"] for each in status["findings"] if each["severity"] != "info"} == baseline_findings(project)
     assert ("guard-outdated" in {each["code"] for each in status["findings"]}) == old_guard
     return status["primary"]
 
@@ -82,31 +82,31 @@ def operate_and_restore(commit: str, runtime: str) -> None:
 
         # The old guard still runs, and stack/ is the old one.
         assert healthy_primary(project, "status", old_guard=runtime != "hosts") == report["new_primary"]
-        (ledger,) = TODAY.json(project, "check", "--contents")["tables"]
+        (ledger,) = CURRENT.json(project, "check", "--contents")["tables"]
         assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
-        own = [event for event in events(TODAY, project) if event["actor"] != "patroni"]
+        own = [event for event in events(CURRENT, project) if event["actor"] != "patroni"]
         assert without_new_keys(own[: len(trail)], trail) == trail
-        assert without_new_keys(TODAY.json(project, "drill", "history"), history) == history
-        assert without_new_keys(TODAY.json(project, "drill", "show", report["id"]), report) == report
-        assert report["id"] in TODAY.run(project, "drill", "history").out
+        assert without_new_keys(CURRENT.json(project, "drill", "history"), history) == history
+        assert without_new_keys(CURRENT.json(project, "drill", "show", report["id"]), report) == report
+        assert report["id"] in CURRENT.run(project, "drill", "history").out
         if commit != FIRST and runtime != "hosts":
-            assert [each["name"] for each in TODAY.json(project, "backup", "list")["restore_points"]] == ["twenty"]
-        assert report["new_primary"] in TODAY.run(project, "drill", "show", "last").out
+            assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
+        assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
             append(project / "haop.toml", f'[backup]\nrepository = "{repository}"\ntimes = []\ntest_every = "0s"')
             append(project / "haop.toml", "[compatibility]\npsql_superuser = true")
-            start(TODAY, project)
-            TODAY.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
-            TODAY.run(project, "restore-point", "twenty")
+            start(CURRENT, project)
+            CURRENT.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
+            CURRENT.run(project, "restore-point", "twenty")
         primary = healthy_primary(project, "up", "--yes")
-        assert TODAY.json(project, "switchover", "--yes")["new_primary"] != primary
-        write(TODAY, project, 21, 30)
+        assert CURRENT.json(project, "switchover", "--yes")["new_primary"] != primary
+        write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
-        TODAY.run(project, "backup")  # from 17 on a compressed backup whose parent is not
-        assert " has 30 rows" in TODAY.run(project, "restore", "--table", "ledger", "--latest").out
-        TODAY.run(project, "restore", "--to-name", "twenty", "--yes", code=usual_code(project))
+        CURRENT.run(project, "backup")  # from 17 on a compressed backup whose parent is not
+        assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
+        CURRENT.run(project, "restore", "--to-name", "twenty", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 21)]
 
 
@@ -149,7 +149,7 @@ def test_cluster_is_restored_from_the_offsite_store_alone(runtime):
         old.run(project, "backup")
         append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
         append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
-        old.run(project, "up", "--yes", code=usual_code(project))
+        old.run(project, "up", "--yes", code=baseline_exit_code(project))
         notes = [repository / name for name in ("offsite.copied", "offsite.backups")]  # empty until one is complete
         wait_until(
             lambda: all(note.exists() and note.read_text().strip() for note in notes),
@@ -161,7 +161,7 @@ def test_cluster_is_restored_from_the_offsite_store_alone(runtime):
         shutil.rmtree(repository)
         repository.mkdir()
 
-        TODAY.run(project, "up", "--from-backup", "--yes", code=usual_code(project))
+        CURRENT.run(project, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 11)]
 
 
@@ -175,7 +175,7 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         notes = [repository / name for name in ("offsite.copied", "offsite.backups")]
         for note in notes:
             note.unlink(missing_ok=True)
-        old.run(project, "up", "--yes", code=usual_code(project))
+        old.run(project, "up", "--yes", code=baseline_exit_code(project))
         wait_until(
             lambda: all(note.exists() and note.read_text().strip() for note in notes),
             deadline=180,
@@ -192,7 +192,7 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         copy_now(project)
         with second_project(Cluster.of(load(project)), project.with_name("second-backups")) as second:
             rehearsal = second.project.root
-            old.run(rehearsal, "up", "--from-backup", "--yes", code=usual_code(project))
+            old.run(rehearsal, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
             write(old, rehearsal, -1, -1)
             copy_now(rehearsal)
         write(old, project, 11, 20)
@@ -201,8 +201,8 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         shutil.rmtree(repository)
         repository.mkdir()
 
-        assert "--line timeline-1 or --line timeline-2" in TODAY.run(project, "up", "--from-backup", code=2).err
-        TODAY.run(project, "up", "--from-backup", "--line", "timeline-1", "--yes", code=usual_code(project))
-        write(TODAY, project, 21, 30)
+        assert "--line timeline-1 or --line timeline-2" in CURRENT.run(project, "up", "--from-backup", code=2).err
+        CURRENT.run(project, "up", "--from-backup", "--line", "timeline-1", "--yes", code=baseline_exit_code(project))
+        write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
-        assert " has 30 rows" in TODAY.run(project, "restore", "--table", "ledger", "--latest").out
+        assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out

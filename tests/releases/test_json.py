@@ -4,7 +4,7 @@ import pytest
 
 from tests.releases import golden
 from tests.releases.tour import json_keys
-from tests.releases.versions import TODAY
+from tests.releases.versions import CURRENT
 
 # The releases disagree here; /2 has every key of /1.
 SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
@@ -16,5 +16,5 @@ SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
     assert promised
-    gone = sorted(promised - json_keys(TODAY, runtime))
+    gone = sorted(promised - json_keys(CURRENT, runtime))
     assert not gone, f"Users rely on these. To add new keys: python -m tests.releases.golden --json {runtime}"

@@ -8,13 +8,13 @@ import pytest
 from haop import __version__
 from haop.model.config.sections import FORMER_EVENTS
 from tests.releases import golden
-from tests.releases.versions import CHECKOUT, RELEASES, TODAY, released
+from tests.releases.versions import CHECKOUT, CURRENT, RELEASES, released
 
 pytestmark = pytest.mark.quick
 
 
 def test_every_golden_name_exists_and_every_name_is_golden(folder):
-    found = TODAY.script("names.py", cwd=folder)
+    found = CURRENT.script("names.py", cwd=folder)
     gone = [f"{kind}: {name}" for kind in golden.KINDS for name in sorted(golden.read(kind) - {*found[kind]})]
     assert not gone, "Users rely on these; bring them back. If one has only moved, teach names.py to find it."
     new = [f"{kind}: {name}" for kind in found for name in sorted({*found[kind]} - golden.read(kind))]

@@ -12,7 +12,7 @@ from tests import support
 from tests.compose.stacks import docker, try_docker
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address
-from tests.releases.versions import FIRST, Version, append, project_of, start, usual_code
+from tests.releases.versions import FIRST, Version, append, baseline_exit_code, project_of, start
 
 # Scripts select by these values, so they count as public names.
 _NAMING = {".schema", ".drills[].name", ".faults[].fault", ".checks[].check"}
@@ -49,7 +49,7 @@ class Tour:
     def __init__(self, version: Version, project: Path) -> None:
         self.version, self.project, self.found = version, project, set()
 
-    def run(self, command: str, *arguments: str, code: int | None = 0) -> support.Finished:
+    def run(self, command: str, *arguments: str, code: int | None = 0) -> support.CommandResult:
         return self.version.run(self.project, *command.split(), *arguments, code=code)
 
     def visit(self, command: str, *arguments: str, code: int | None = 0):
@@ -67,7 +67,7 @@ class Tour:
             self.visit("backup list")
         for command in ("render --check", "dsn", "drill list", "drill heal", "logs"):
             self.visit(command)
-        self.visit("status", code=usual_code(self.project))
+        self.visit("status", code=baseline_exit_code(self.project))
         self.visit("check", "--contents")
         (self.project / ".env").chmod(0o644)
         self.visit("doctor", "--fix", "--yes", code=None)  # its findings also depend on this machine
@@ -97,8 +97,8 @@ class Tour:
         self.visit("rejoin", old, "--yes")
         self.visit("rebuild --dry-run", old)
         self.visit("rebuild", old, "--yes")
-        self.run("up", code=usual_code(self.project))
-        self.visit("restart", old, "--yes", code=usual_code(self.project))
+        self.run("up", code=baseline_exit_code(self.project))
+        self.visit("restart", old, "--yes", code=baseline_exit_code(self.project))
 
     def drill(self) -> None:
         """Collect the documents of repeated drills, other drills and `salvage list`."""
@@ -143,7 +143,7 @@ class Tour:
         with Receiver(docker_bridge_address()).running() as receiver:
             append(self.project / "haop.toml", f"[monitoring]\nport = {support.free_ports(4)}")
             append(self.project / ".env", f"NOTIFY_URLS={receiver.url}")
-            self.run("up", "--yes", code=usual_code(self.project))
+            self.run("up", "--yes", code=baseline_exit_code(self.project))
             self.visit("drill alert", "--heartbeat")
 
 
@@ -155,7 +155,7 @@ def json_keys(version: Version, runtime: str) -> set[str]:
             append(project / "haop.toml", '[drills]\nevery = "1ms"')
         start(version, project)
         tour.read_only_commands()
-        tour.visit("up", code=usual_code(project))
+        tour.visit("up", code=baseline_exit_code(project))
         tour.move()
         if runtime == "local":
             tour.repair()

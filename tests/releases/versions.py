@@ -32,13 +32,13 @@ class Version:
     root: Path
     python: str
 
-    def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.Finished:
+    def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.CommandResult:
         """Run a haop command and assert its exit code; None allows any."""
         done = self._python("-m", "haop", *arguments, cwd=project, stdin=stdin)
         report = f"haop {' '.join(arguments)} ({self.name}) exited {done.returncode}\n{done.stdout}{done.stderr}"
         assert code in {None, done.returncode}, report
         assert "Traceback" not in done.stderr, report
-        return support.Finished(done.returncode, done.stdout, done.stderr)
+        return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
     def json(self, project: Path, *arguments: str, code: int = 0):
         return json.loads(self.run(project, *arguments, "--json", code=code).out)
@@ -63,7 +63,7 @@ class Version:
         )
 
 
-TODAY = Version("this checkout", CHECKOUT, sys.executable)
+CURRENT = Version("this checkout", CHECKOUT, sys.executable)
 
 
 @contextmanager
@@ -100,15 +100,15 @@ def start(version: Version, project: Path) -> None:
         (project.with_name("backups") / "anew").unlink(missing_ok=True)
 
 
-def usual_problems(project: Path) -> set[str]:
+def baseline_findings(project: Path) -> set[str]:
     """The finding codes that a healthy test cluster has on this machine."""
     cluster = Cluster.of(load(project))
     return backup_disk(cluster) if "backup" in cluster.project.spec.sidecars else set()
 
 
-def usual_code(project: Path) -> int:
+def baseline_exit_code(project: Path) -> int:
     """The exit code of `haop status` for a healthy test cluster."""
-    return 3 if usual_problems(project) else 0
+    return 3 if baseline_findings(project) else 0
 
 
 @contextmanager
@@ -117,7 +117,7 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
     with support.folder() as folder:
         # Container names are global to the machine.
         name = "shop-" + re.sub("[^a-z0-9]", "", folder.name.removeprefix("haop-test-"))
-        postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.available()[0]
+        postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.installed_majors()[0]
         port = support.free_ports(2, 11000, 500) if runtime == "hosts" else support.free_ports(2)
         version.run(
             folder,
@@ -149,4 +149,4 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
             support.print_logs(Cluster.of(load(project)))
             raise
         finally:
-            support.end(Cluster.of(load(project)))
+            support.destroy(Cluster.of(load(project)))

@@ -24,7 +24,7 @@ def damage(cluster: Cluster, node: str) -> str:
         [(name, offset)] = support.sql(cluster, node, f"SELECT * FROM pg_walfile_name_offset('{Lsn(middle)}')")
     finally:
         cluster.runtime.kill(node)
-    support.by_hand(
+    support.run_shell_on_node(
         cluster,
         node,
         "printf '\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252\\252' | "

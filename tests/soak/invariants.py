@@ -26,7 +26,7 @@ class Ack:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sighting:
+class PrimaryObservation:
     """A server reported that it is out of recovery, at some time between `begun` and `ended`."""
 
     node: str
@@ -120,12 +120,12 @@ def judge_split(acks: Sequence[Ack]) -> list[Problem]:
     return found
 
 
-def judge_overlap(sightings: Iterable[Sighting]) -> list[Problem]:
+def judge_overlap(observations: Iterable[PrimaryObservation]) -> list[Problem]:
     """No two servers are out of recovery together for long. Only proven overlap counts, so load causes no alarm."""
     certain: dict[tuple[str, str], tuple[float, float]] = {}
-    for seen in sightings:
-        begin, end = certain.get((seen.node, seen.started), (seen.ended, seen.begun))
-        certain[seen.node, seen.started] = (min(begin, seen.ended), max(end, seen.begun))
+    for observation in observations:
+        begin, end = certain.get((observation.node, observation.started), (observation.ended, observation.begun))
+        certain[observation.node, observation.started] = (min(begin, observation.ended), max(end, observation.begun))
     found = []
     for ((one, _), (begin, end)), ((other, _), (start, stop)) in combinations(certain.items(), 2):
         together = min(end, stop) - max(begin, start)

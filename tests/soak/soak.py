@@ -23,7 +23,7 @@ from tests import support
 from tests.disks import small_disks
 from tests.soak import invariants, repair_hints
 from tests.soak.histories import History, Kind, shorter
-from tests.soak.invariants import Ack, Gap, Problem, Sighting
+from tests.soak.invariants import Ack, Gap, PrimaryObservation, Problem
 from tests.soak.stage import Stage
 from tests.support import Quiet
 
@@ -94,7 +94,7 @@ def run(history: History, *, calm: bool = False) -> Outcome:
             names = [node.name for node in cluster.project.spec.nodes]
             opened.enter_context(small_disks(cluster, names, folder))
         else:
-            opened.callback(support.end, cluster)
+            opened.callback(support.destroy, cluster)
         up(cluster, Quiet())
         return _Run(history, cluster, folder).outcome(begun, calm=calm)
 
@@ -141,7 +141,7 @@ class _Run:
         gaps = self._gaps()
         missing = self._judge_rows(acks, gaps) if healthy else []
         self._problems += invariants.judge_split(acks)
-        self._problems += invariants.judge_overlap(Sighting(**line) for line in _lines(seen))
+        self._problems += invariants.judge_overlap(PrimaryObservation(**line) for line in _lines(seen))
         self._require_no_traceback()
         if self._problems or self._healed:
             self._log_diagnostics()
@@ -264,9 +264,9 @@ class _Run:
 
     def _gaps(self) -> tuple[Gap, ...]:
         """All WAL that haop reported as missing, in the audit trail or in command output."""
-        said = [event.detail or "" for event in self._cluster.project.events()]
-        said += [path.read_text(errors="replace") for path in self._stage.outputs]
-        return tuple(dict.fromkeys(gap for text in said for gap in invariants.reported_gaps(text)))
+        texts = [event.detail or "" for event in self._cluster.project.events()]
+        texts += [path.read_text(errors="replace") for path in self._stage.outputs]
+        return tuple(dict.fromkeys(gap for text in texts for gap in invariants.reported_gaps(text)))
 
     def _judge_rows(self, acks: list[Ack], gaps: tuple[Gap, ...]) -> list[Ack]:
         [primary] = self._stage.primaries()
@@ -289,7 +289,7 @@ class _Run:
                     self._problems.append(Problem("stuck", error.message))
 
     def _require_a_guard(self) -> None:
-        if self._stage.guard_spared and guarding.running_guard(self._cluster.project) is None:
+        if self._stage.guard_untouched and guarding.running_guard(self._cluster.project) is None:
             self._problems.append(Problem("guard", "the guard exited unexpectedly"))
 
     def _require_no_traceback(self) -> None:

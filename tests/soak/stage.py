@@ -21,7 +21,7 @@ from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.disks import clear, fill
+from tests.disks import fill, remove_filler
 from tests.soak import damage
 from tests.soak.client import TimeoutConnection
 from tests.soak.histories import Event, Kind
@@ -42,7 +42,7 @@ class Stage:
         self.names = [node.name for node in cluster.project.spec.nodes]
         self.log: list[str] = []  # one line per event
         self.outputs: list[Path] = []  # files with the output of commands
-        self.guard_spared = True
+        self.guard_untouched = True
         self._where = where
         self._begun = time.monotonic()
         self._primary = self.names[0]
@@ -90,7 +90,7 @@ class Stage:
         for report in self._reports:
             report.close()
         for node in sorted(self._full):
-            clear(self.cluster, node)
+            remove_filler(self.cluster, node)
         for label, command in self._running:
             try:
                 self.record(f"haop {label}: {command.wait(_COMMAND_SECONDS)}")
@@ -182,7 +182,7 @@ class Stage:
 
     def _stop(self, node: str, _: float) -> None:
         if isinstance(self.cluster.runtime, LocalRuntime):
-            support.by_hand(self.cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
+            support.run_shell_on_node(self.cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
         else:
             stacks.try_docker("stop", stacks.container(self.cluster, node))
 
@@ -219,7 +219,7 @@ class Stage:
 
     def _hand_restart(self, node: str, _: float) -> None:
         if isinstance(self.cluster.runtime, LocalRuntime):
-            support.by_hand(self.cluster, node, 'pg_ctl restart -w -t 20 -m fast -l "$PGDATA.hand.log"')
+            support.run_shell_on_node(self.cluster, node, 'pg_ctl restart -w -t 20 -m fast -l "$PGDATA.hand.log"')
         else:
             stacks.docker("restart", stacks.container(self.cluster, node))
 
@@ -230,7 +230,7 @@ class Stage:
             self.cluster.runtime.kill(node)
             self.command("failover", "--yes")
             if isinstance(self.cluster.runtime, LocalRuntime):
-                support.by_hand(
+                support.run_shell_on_node(
                     self.cluster,
                     node,
                     'rm -f "$PGDATA/postmaster.pid"; options=$(sed "s/^[^ ]* //" "$PGDATA/postmaster.opts"); '
@@ -250,7 +250,7 @@ class Stage:
             self._frozen_guards.append(pid)
 
     def _signal_guard(self, number: signal.Signals) -> int | None:
-        self.guard_spared = False
+        self.guard_untouched = False
         if there := process.running_guard(self.cluster.project):
             os.kill(there.pid, number)
             return there.pid

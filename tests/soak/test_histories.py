@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import require
-from tests.disks import no_disks
+from tests.disks import skip_reason
 from tests.soak import soak
 from tests.soak.histories import History, Kind, drawn, named
 
@@ -39,7 +39,7 @@ def _histories() -> list[History]:
 @pytest.mark.parametrize("history", _histories(), ids=lambda history: f"{history.runtime}-{history.name}")
 def test_random_history_keeps_all_invariants(history: History) -> None:
     require(history.major, history.runtime)
-    if history.has(Kind.FULL_DISK) and (problem := no_disks()):
+    if history.has(Kind.FULL_DISK) and (problem := skip_reason()):
         pytest.skip(problem)
     outcome = soak.run(history, calm=not _ALL)
     lines = [f"{history}", *outcome.log, *(f"{problem.kind}: {problem.message}" for problem in outcome.problems)]

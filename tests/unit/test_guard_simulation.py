@@ -81,7 +81,7 @@ def follow_another(world: World, node: Server) -> None:
 
 def restart_the_guard(world: World, _: Server) -> None:
     """Kill the guard at its current step, and start it again."""
-    world.doomed = world.guard is not None
+    world.guard_dies_next = world.guard is not None
     world.pending.append((world.now + 2 * STEP, partial(start_the_guard, world, _)))
 
 
@@ -118,7 +118,7 @@ def serve_by_hand(world: World, node: Server, until: float | None = None) -> Non
     """An operator removes the fence and starts the node's server by hand, as soon as the node is fenced."""
     until = until or world.now + 10.0
     if node.marker == "fenced" and not node.runs and node.data:
-        node.process, node.since, node.by_hand, node.due = "up", world.now, world.now, None
+        node.process, node.since, node.manual_start_at, node.due = "up", world.now, world.now, None
     elif world.now < until:
         world.pending.append((world.now + STEP, partial(serve_by_hand, world, node, until)))
 
@@ -135,7 +135,7 @@ def restart(world: World, node: Server) -> None:
         world.pending.append((world.now + STEP, partial(restart, world, node)))
     elif node.serves:
         before, world.maintenance = world.maintenance, RESTART
-        world.die(node, policy=False, asked_for=True)
+        world.die(node, policy=False, intentional=True)
         world.start(node)
         world.pending.append((world.now + STEP, partial(_restarted, world, node, before, world.now)))
 
@@ -161,7 +161,7 @@ def resume_the_guard(world: World, _: Server) -> None:
 
 
 def kill_the_guard(world: World, _: Server) -> None:
-    world.doomed = True
+    world.guard_dies_next = True
 
 
 def start_the_guard(world: World, _: Server) -> None:
@@ -218,9 +218,9 @@ EVENT_NAMES = st.sampled_from(
 EVENTS = st.lists(st.tuples(PAUSES, EVENT_NAMES, st.integers(0, 2)), max_size=20)
 
 
-def simulate(count: int, *, sturdy: bool, events: list[Event]) -> World:
+def simulate(count: int, *, auto_restart: bool, events: list[Event]) -> World:
     """Apply the events, then clear all faults and give the cluster time to recover."""
-    world = World.of(count, sturdy=sturdy)
+    world = World.of(count, auto_restart=auto_restart)
     at = world.now
     for pause, what, which in events:
         at += pause
@@ -258,15 +258,17 @@ def _clear_faults(world: World) -> None:
     suppress_health_check=[HealthCheck.too_slow],
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
 )
-@given(count=st.integers(2, 3), sturdy=st.booleans(), events=EVENTS)
+@given(count=st.integers(2, 3), auto_restart=st.booleans(), events=EVENTS)
 # To become consistent, a standby needs WAL that the primary lost in its crash recovery.
 @example(
-    count=2, sturdy=False, events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)]
+    count=2,
+    auto_restart=False,
+    events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)],
 )
 # The last primary's WAL is damaged, and an earlier primary waits for it: the last one is reinstated.
 @example(
     count=3,
-    sturdy=True,
+    auto_restart=True,
     events=[
         (0.0, "block", 0),
         (3.0, "kill", 2),
@@ -279,10 +281,10 @@ def _clear_faults(world: World) -> None:
 # A primary that has hung for half a minute resumes just when there is a candidate again.
 @example(
     count=2,
-    sturdy=True,
+    auto_restart=True,
     events=[(0.0, "block", 1), (0.0, "kill", 0), (0.0, "restart_the_guard", 0), (0.5, "hang", 0), (30.0, "block", 0)],
 )
-def test_random_faults_lose_no_write_and_leave_one_primary(count: int, sturdy: bool, events: list[Event]) -> None:
-    world = simulate(count, sturdy=sturdy, events=events)
+def test_random_faults_lose_no_write_and_leave_one_primary(count: int, auto_restart: bool, events: list[Event]) -> None:
+    world = simulate(count, auto_restart=auto_restart, events=events)
     # If writes were, or may have been, only on a deleted disk, an operator has to accept the loss.
     assert world.healthy() or world.destroyed or world.may_have_been_destroyed(), world.describe()

@@ -8,7 +8,7 @@ from haop.engines.base import Salvage
 from haop.model.lsn import Lsn
 from tests.soak import invariants, repair_hints
 from tests.soak.histories import Kind, drawn, named, only, shorter
-from tests.soak.invariants import Ack, Gap, Sighting
+from tests.soak.invariants import Ack, Gap, PrimaryObservation
 
 
 def ack(number: int, node: str = "db1", timeline: int = 1, at: float | None = None) -> Ack:
@@ -16,8 +16,8 @@ def ack(number: int, node: str = "db1", timeline: int = 1, at: float | None = No
     return Ack(number=number, node=node, timeline=timeline, lsn=Lsn(2**20 * number), sent=moment - 0.01, at=moment)
 
 
-def sighting(node: str, at: float, started: str = "a") -> Sighting:
-    return Sighting(node=node, started=started, begun=at, ended=at + 0.01)
+def sighting(node: str, at: float, started: str = "a") -> PrimaryObservation:
+    return PrimaryObservation(node=node, started=started, begun=at, ended=at + 0.01)
 
 
 def kinds(problems: list[invariants.Problem]) -> list[str]:

@@ -82,7 +82,7 @@ class Server:
     marker: str = ""
     process: str = "dead"  # dead, starting, rejoining, inconsistent (until it has received), up
     hung: bool = False
-    by_hand: float | None = None  # since when a server started by hand runs on its fenced data
+    manual_start_at: float | None = None  # since when a server started by hand runs on its fenced data
     cut: bool = False  # its stream from the primary
     blocked: bool = False  # clients and probes do not reach it
     slow_until: float = 0.0  # until then it misses every probe, but still serves
@@ -107,7 +107,7 @@ class Server:
 
     @property
     def writable(self) -> bool:
-        return self.serves and self.data == PRIMARY and self.by_hand is None
+        return self.serves and self.data == PRIMARY and self.manual_start_at is None
 
     @property
     def rejoining(self) -> bool:
@@ -130,7 +130,7 @@ class World:
     """Nodes, clients, a runtime, and at most one guard."""
 
     nodes: dict[str, Server]
-    sturdy: bool  # the runtime restarts dead nodes
+    auto_restart: bool  # the runtime restarts dead nodes
     now: float = 1000.0
     guard: "Guard | None" = None
     maintenance: str | None = None
@@ -138,7 +138,7 @@ class World:
     pending: list[tuple[float, Callable[[], None]]] = field(default_factory=list)
     inbox: deque[tuple[float, Observation]] = field(default_factory=deque)  # observations on their way to the guard
     record: tuple[str, str] | None = None  # of an unfinished failover: the old primary, and the candidate
-    doomed: bool = False  # the guard dies at its next step
+    guard_dies_next: bool = False  # the guard dies at its next step
     events_lost_until: float = 0.0  # until then the runtime's events are lost
     acts: list[tuple[float, Decision]] = field(default_factory=list)
     unreachable_since: dict[str, float] = field(default_factory=dict)  # since when each node has been unreachable
@@ -149,11 +149,11 @@ class World:
     highest: int = 1  # the highest recorded timeline
 
     @classmethod
-    def of(cls, count: int, *, sturdy: bool) -> "World":
+    def of(cls, count: int, *, auto_restart: bool) -> "World":
         """A healthy cluster, and a guard that has seen it."""
         nodes = {f"db{i}": Server(f"db{i}", STANDBY, process="up", follows="db1") for i in range(1, count + 1)}
         nodes["db1"].data, nodes["db1"].follows = PRIMARY, ""
-        world = cls(nodes, sturdy)
+        world = cls(nodes, auto_restart)
         world.guard = Guard(world)
         world.run(3.0)
         return world
@@ -217,11 +217,17 @@ class World:
     def _hold_fences(self) -> None:
         """A running guard, paused or not, at once kills a server on a fenced node's data."""
         guard = self.guard
-        if guard is None or self.doomed or guard.acting or self.now < guard.frozen_until or self.maintenance == COMMAND:
+        if (
+            guard is None
+            or self.guard_dies_next
+            or guard.acting
+            or self.now < guard.frozen_until
+            or self.maintenance == COMMAND
+        ):
             self.unguarded = self.now
         for node in self.nodes.values():
-            if node.by_hand is not None:
-                long = self.now - max(node.by_hand, self.unguarded)
+            if node.manual_start_at is not None:
+                long = self.now - max(node.manual_start_at, self.unguarded)
                 assert long < 1.5, f"{node.name} is fenced, and its data have been served for {long:.2f} s"
                 node.wal = node.wal.then(f"by hand {node.name}@{self.now:.3f}")
 
@@ -238,8 +244,8 @@ class World:
         if node.data != STANDBY or not receiving or node.follows not in self.nodes:
             return False
         source = self.nodes[node.follows]
-        gives = source.serves and (source.data == PRIMARY or node.name in source.slots)
-        return source is not node and gives and not source.blocked and source.wal.begins_with(node.wal)
+        sends = source.serves and (source.data == PRIMARY or node.name in source.slots)
+        return source is not node and sends and not source.blocked and source.wal.begins_with(node.wal)
 
     def streams(self, node: Server) -> bool:
         """Whether the node streams from a running primary."""
@@ -271,17 +277,17 @@ class World:
         if not node.runs:
             node.process, node.since, node.hung = "starting", self.now, False
 
-    def die(self, node: Server, *, policy: bool = True, asked_for: bool = False) -> None:
+    def die(self, node: Server, *, policy: bool = True, intentional: bool = False) -> None:
         """The node's process exits; the guard is notified, and the restart policy may start it again."""
         if not node.runs:
             return
-        if not asked_for:
+        if not intentional:
             self.deaths.append((self.now, node.name))
-        node.process, node.hung, node.by_hand = "dead", False, None
+        node.process, node.hung, node.manual_start_at = "dead", False, None
         if self.now >= self.events_lost_until:
             noticed = max(self.now, self.guard.frozen_until if self.guard else 0.0)
             self.inbox.append((noticed + STEP, Exit(node.name, noticed, "it ended")))
-        node.due = self.now + node.pause if policy and self.sturdy and node.restarts else None
+        node.due = self.now + node.pause if policy and self.auto_restart and node.restarts else None
         node.pause = min(2 * node.pause, 60.0)
 
     def _node_script(self, node: Server) -> None:
@@ -337,10 +343,10 @@ class World:
             node.next_probe = self.now + (0.5 if isinstance(seen, Answer) or seen.kind is NoAnswer.SILENT else 0.125)
             self.inbox.append((self.now, seen))
         if node.data == PRIMARY and self.now >= node.next_connect:
-            welcome = self._reached(node)
-            node.next_connect = self.now + (5.0 if welcome else 1.5)
+            accepted = self._reached(node)
+            node.next_connect = self.now + (5.0 if accepted else 1.5)
             miss = Miss(node.name, self.now, NoAnswer.SILENT if node.runs else NoAnswer.REFUSED, "no", new_client=True)
-            self.inbox.append((self.now, ClientAccepted(node.name, self.now) if welcome else miss))
+            self.inbox.append((self.now, ClientAccepted(node.name, self.now) if accepted else miss))
 
     def _reached(self, node: Server) -> bool:
         return node.serves and not node.blocked and self.now >= node.slow_until
@@ -349,10 +355,10 @@ class World:
         had, node.session = node.session, node.runs and (node.session or node.serves)
         if self._reached(node):
             role = Role.PRIMARY if node.data == PRIMARY else Role.STANDBY
-            fed = frozenset(n.name for n in self.nodes.values() if n.follows == node.name and self.receives(n))
+            receivers = frozenset(n.name for n in self.nodes.values() if n.follows == node.name and self.receives(n))
             # A WAL receiver that is refused repeatedly looks like one that streams.
-            asks = node.data == STANDBY and node.follows in self.nodes and self.nodes[node.follows].serves
-            return Answer(node.name, self.now, role, node.timeline, receiving=asks, receivers=fed)
+            receiving = node.data == STANDBY and node.follows in self.nodes and self.nodes[node.follows].serves
+            return Answer(node.name, self.now, role, node.timeline, receiving=receiving, receivers=receivers)
         if not node.runs:
             return Miss(node.name, self.now, NoAnswer.LOST if had else NoAnswer.REFUSED, "gone")
         starting = node.process in {"starting", "inconsistent"} and not node.hung and not node.blocked
@@ -364,7 +370,7 @@ class World:
         state = State.RUNNING if node.runs else State.STOPPED if node.data else State.ABSENT
         follows = node.follows if node.process == "inconsistent" else None
         waits_for_lost_wal = follows is not None and self.waits_for_lost_wal(node)
-        intruder = "somebody" if node.by_hand is not None else None
+        intruder = "somebody" if node.manual_start_at is not None else None
         return Look(
             name,
             self.now,
@@ -393,18 +399,18 @@ class Guard:
         self.acting = False
         self.next_turn = world.now
         world.inbox.clear()
-        world.doomed = False
+        world.guard_dies_next = False
 
     def turn(self) -> None:
         """One round of its loop."""
-        if self.world.doomed:
+        if self.world.guard_dies_next:
             raise Killed
-        if self.world.now < self.frozen_until or (not self.has_news() and self.world.now < self.next_turn):
+        if self.world.now < self.frozen_until or (not self.has_new_observation() and self.world.now < self.next_turn):
             return
         self.observe_and_act()
         self.next_turn = self.world.now + 0.5
 
-    def has_news(self) -> bool:
+    def has_new_observation(self) -> bool:
         """Whether a new observation has arrived, which wakes the guard."""
         return any(at <= self.world.now and self._is_new(seen) for at, seen in self.world.inbox)
 
@@ -478,14 +484,14 @@ class Guard:
     def step(self) -> None:
         """Between two steps time passes, and the guard may die."""
         self.world.tick()
-        if self.world.doomed:
+        if self.world.guard_dies_next:
             raise Killed
 
     # --- Actions
 
     def _answering(self, but: frozenset[str] = frozenset()) -> list[Server]:
         found = [n for n in self.world.nodes.values() if n.name not in but and n.serves and not n.blocked]
-        found = [node for node in found if node.by_hand is None]
+        found = [node for node in found if node.manual_start_at is None]
         self.step()
         return [node for node in found if node.serves]
 
@@ -517,7 +523,7 @@ class Guard:
         answering = self._answering(silent)
         chosen = self._candidate(answering)
         for node in world.nodes.values():
-            if node.by_hand is not None or (node not in answering and not node.fenced and node.data == PRIMARY):
+            if node.manual_start_at is not None or (node not in answering and not node.fenced and node.data == PRIMARY):
                 self._fence(node)
         answering = self._answering(silent)
         chosen = self._candidate(answering)
@@ -541,7 +547,7 @@ class Guard:
         return chosen.name
 
     def _require_fences(self, chosen: Server) -> None:
-        broken = [node for node in self.world.nodes.values() if node.by_hand is not None and node is not chosen]
+        broken = [node for node in self.world.nodes.values() if node.manual_start_at is not None and node is not chosen]
         for node in broken:
             self.world.die(node, policy=False)
         if broken:
@@ -563,7 +569,7 @@ class Guard:
             n for n in self.world.nodes.values() if n.fenced and n.data == PRIMARY and n.timeline >= chosen.timeline
         ]
         self.step()
-        if not dead or self._others_are_gone(max(dead, key=lambda node: node.timeline), chosen):
+        if not dead or self._last_primary_lost_data(max(dead, key=lambda node: node.timeline), chosen):
             return False
         source = max(dead, key=lambda node: node.timeline)
         self.step()  # its disk may fail during this step
@@ -576,7 +582,7 @@ class Guard:
         chosen.wal = before if before.begins_with(chosen.wal) else chosen.wal
         return False
 
-    def _others_are_gone(self, *but: Server) -> bool:
+    def _last_primary_lost_data(self, *but: Server) -> bool:
         """Whether another node was, or may have been, the last primary, and has lost its data."""
         names = {self.world.last, self.world.record[1] if self.world.record else ""} - {node.name for node in but}
         return any(node.data is None for node in self.world.nodes.values() if node.name in names)
@@ -584,7 +590,9 @@ class Guard:
     def _promote(self, chosen: Server, *, complete: bool) -> None:
         world = self.world
         for node in world.nodes.values():
-            unfenced = node is not chosen and node.data == PRIMARY and (not node.fenced or node.by_hand is not None)
+            unfenced = (
+                node is not chosen and node.data == PRIMARY and (not node.fenced or node.manual_start_at is not None)
+            )
             assert not unfenced, f"{chosen.name} is promoted while {node.name} is not fenced"
         missing = world.acknowledged.difference(chosen.wal.entries())
         assert not (missing and complete), f"{len(missing)} acknowledged writes are missing on {chosen.name}"
@@ -609,7 +617,7 @@ class Guard:
     def _end_intruder(self, node: Server) -> None:
         assert node.fenced, f"{node.name} is ended, and not fenced"
         self.step()
-        if node.by_hand is not None:
+        if node.manual_start_at is not None:
             self.world.die(node, policy=False)
 
     def _restart_as_standby(self, node: Server) -> None:
@@ -649,7 +657,7 @@ class Guard:
         if not recorded and len(fenced) != 1:
             raise Failed
         old = (recorded or fenced)[0]
-        if self._others_are_gone(old):
+        if self._last_primary_lost_data(old):
             raise Failed
         if world.record and world.record[1]:
             self._fence(world.nodes[world.record[1]])
@@ -672,6 +680,8 @@ def _require_evidence(world: World, decision: FailOver) -> None:
         return
     deaths = [at for at, name in world.deaths if name == decision.old]
     died = any(world.now - at < 5.0 for at in deaths) or len([at for at in deaths if world.now - at < 61.0]) >= 3
-    sick = world.now - world.unreachable_since.get(decision.old, world.now)
+    unreachable_for = world.now - world.unreachable_since.get(decision.old, world.now)
     runs = world.nodes[decision.old].runs
-    assert died or not runs or sick >= 1.0, f"{decision} at {world.now:.2f}, and it serves (sick for {sick:.2f} s)"
+    assert died or not runs or unreachable_for >= 1.0, (
+        f"{decision} at {world.now:.2f}, and it serves (unreachable for {unreachable_for:.2f} s)"
+    )

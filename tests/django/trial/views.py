@@ -220,9 +220,9 @@ def pin(request: HttpRequest) -> HttpResponse:
 
 def wait_for_test(request: HttpRequest) -> None:
     """Signal that the view has reached this point, and wait until the test releases it."""
-    place = Path(request.GET["barrier"])
-    (place / "reached").touch()
-    while not (place / "go").exists():
+    barrier = Path(request.GET["barrier"])
+    (barrier / "reached").touch()
+    while not (barrier / "go").exists():
         time.sleep(0.01)
 
 
