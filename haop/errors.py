@@ -11,7 +11,7 @@
 
 The message says what happened; the hint says what to do next. Any other exception is a bug in haop and shows its
 traceback. Exit 5 is a verdict, not an error: a measurement or a comparison was not possible. `ConnectionFailed` never
-ends haop: observation turns it into `Unreachable`.
+reaches the CLI: observation turns it into `Unreachable`.
 """
 
 
@@ -52,7 +52,7 @@ class ConnectionFailed(HaopError):
 
 
 class HostSilent(HaopError):
-    """A machine, or its Docker engine, does not answer: nobody knows what runs there."""
+    """A machine, or its Docker engine, does not answer: the state of its services is unknown."""
 
 
 class Degraded(HaopError):

@@ -1,1 +1,1 @@
-"""Docker and Docker Compose. Only this package talks to them."""
+"""Docker and Docker Compose; only this package talks to them. Begin with `containers.py`."""

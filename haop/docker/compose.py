@@ -18,7 +18,7 @@ _KEPT = ("HOME", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_TLS_V
 
 
 class Compose:
-    """One stack: its `compose.yaml`, the `.env` beside `haop.toml`, and the address of another engine, if any."""
+    """One stack: its `compose.yaml`, the project's `.env`, and the address of a remote Docker engine, if any."""
 
     def __init__(self, file: Path, env: Path, engine: str | None = None) -> None:
         self._engine = {"DOCKER_HOST": engine} if engine else {}

@@ -21,9 +21,9 @@ from haop.errors import HaopError, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import meanwhile, wait_until
 
-# A program handles signals a few tenths of a second after its start.
+# A program installs its signal handlers a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)
-_BUSY_SECONDS = 1.0  # so long Docker may answer nothing about a container that has ended
+_BUSY_SECONDS = 1.0  # for this long after a container's exit, Docker may not answer requests about it
 _END_SECONDS = 5.0
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
@@ -52,17 +52,15 @@ class Containers:
         self.adopted = adopted  # service to an adopted volume, which does not have this cluster's label
         self._guests = guests  # services whose containers belong to another Compose project
         self.project = project
-        self.identity = identity  # None: whatever cluster it is
+        self.identity = identity  # None: do not check which cluster a container belongs to
         self.clock = clock
         self._ids: dict[str, str] = {}
-        self._first_processes: dict[str, int] = {}  # by service, as Docker last said; 0 if it did not run
+        self._first_processes: dict[str, int] = {}  # by service, from the last inspection; 0 if it was not running
         self._client: docker.APIClient | None = None
         self._lock = threading.Lock()
-        self._kernel_shows = False  # whether this machine's kernel has shown the processes of a container
-        self._ended: dict[
-            int, float
-        ] = {}  # first processes of containers, and when they were first seen to have exited
-        self._digests: dict[str, str] = {}  # by the ID of the image, which stands for its content
+        self._kernel_shows = False  # whether a container's processes were ever visible in this machine's /proc
+        self._ended: dict[int, float] = {}  # by init PID: when its exit was first noticed
+        self._digests: dict[str, str] = {}  # by image ID, which identifies the content
         self._volumes = VolumeCache()
 
     @property
@@ -131,7 +129,7 @@ class Containers:
         return self._ids.get(service) or self._find(service)
 
     def exists(self, service: str) -> bool:
-        """Whether the service has a container now. Docker tells that also while it takes the container down."""
+        """Whether the service has a container, uncached. Docker answers this also during the container's teardown."""
         self._ids.pop(service, None)
         with translated(f"look for {service}"):
             return self._find(service) is not None
@@ -242,37 +240,37 @@ class Containers:
         )
 
     def has_lost_its_first_process(self, service: str) -> bool:
-        """Whether the process that it had at the last inspection has ended. It may have another by now."""
+        """Whether the init process from the last inspection has exited. The container may have restarted since."""
         own, process = self.known(service), self._first_processes.get(service)
         return bool(own and process and not kernel.is_of(process, own))
 
     def is_frozen(self, service: str) -> bool:
-        """Whether its processes are frozen, by the kernel; False if that shows no containers."""
+        """Whether the container's cgroup is frozen; False if containers are not visible to this kernel."""
         own, process = self.known(service), self._first_processes.get(service)
         return bool(own and process and kernel.is_frozen(process, own))
 
     def has_just_ended(self, service: str, peers: Sequence[str]) -> bool:
-        """Whether its processes have ended within the last second, by the kernel; `peers` as for `shown_dead`."""
+        """Whether the container exited within the last second, according to the kernel; see `shown_dead`."""
         if not self.has_lost_its_first_process(service):
             return False
         since = self._ended.setdefault(self._first_processes[service], self.clock.monotonic())
         return self.clock.monotonic() - since < _BUSY_SECONDS and self.shown_dead(service, peers)
 
     def shown_dead(self, service: str, peers: Sequence[str]) -> bool:
-        """Whether nobody uses the service's volume, by the kernel; False also if the kernel cannot tell.
+        """Whether no process uses the service's volume, according to the kernel; False if that is unknown.
 
-        Docker's own answers about a container that has just ended take 0.2 s and more.
+        Docker takes 0.2 s or more to answer a request about a container that has just exited.
 
         Args:
             service: the name of the service.
-            peers: services of which one runs: what the kernel shows of it proves that it would show this one, too.
+            peers: other services. If the processes of one are visible, those of this service would be visible, too.
         """
         if not self.are_shown(peers) or not (own := self.known(service)) or kernel.runs(own):
             return False
         return not [each for each in users(self.client, self._volume(service)) if each["Id"] != own]
 
     def are_shown(self, services: Sequence[str]) -> bool:
-        """Whether this machine's kernel shows the processes of Docker's containers: it does if it has shown one."""
+        """Whether container processes are visible to this kernel. One visible container proves it."""
         found = (self.inspect(name) for name in (() if self._kernel_shows else services))
         self._kernel_shows = self._kernel_shows or any(container and kernel.shows(container) for container in found)
         return self._kernel_shows
@@ -297,17 +295,14 @@ class Containers:
                 self.client.stop(container, timeout=0)
 
     def pause(self, service: str) -> None:
-        """Pause all processes of the container."""
         with translated(f"pause {service}"):
             settled(lambda: self.client.pause(self.id(service)), self.clock)
 
     def unpause(self, service: str) -> None:
-        """Unpause them."""
         with translated(f"unpause {service}"):
             self.client.unpause(self.id(service))
 
     def set_restart(self, service: str, policy: Literal["no", "unless-stopped"]) -> None:
-        """Set whether Docker restarts the container."""
         with translated(f"set the restart policy of {service}"):
             settled(
                 lambda: self.client.update_container(self.id(service), restart_policy={"Name": policy}),  # type: ignore[arg-type]  # the count is optional
@@ -315,7 +310,7 @@ class Containers:
             )
 
     def execute(self, service: str, *argv: str, user: str = "postgres") -> str:
-        """Run a program in a running container; its output. It runs as the files' owner, so links are harmless.
+        """Run a program in a running container; returns its output. It runs as the files' owner: links are harmless.
 
         Raises:
             HaopError: the program failed.
@@ -378,7 +373,6 @@ class Containers:
                 yield rest.decode(errors="replace")
 
     def disconnect(self, service: str, network: str) -> None:
-        """Disconnect a container from a network."""
         with translated(f"disconnect {service} from {network}"), suppress(NotFound):
             self.client.disconnect_container_from_network(self.id(service), network, force=True)
 
@@ -418,12 +412,12 @@ class Containers:
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
 
     def subnets(self, name: str) -> list[str]:
-        """The addresses of a network."""
+        """The subnets of a network, in CIDR notation."""
         with translated(f"inspect the network {name}"):
             return [each["Subnet"] for each in self.client.inspect_network(name)["IPAM"]["Config"]]
 
     def ensure_network(self, name: str) -> None:
-        """Create a network that Compose is not to remove.
+        """Create a network that `docker compose down` does not remove.
 
         Raises:
             Refused: another project has one of that name.
@@ -450,7 +444,7 @@ class Containers:
                 self.client.remove_container(found["Id"], force=True)
 
     def _has_made(self, name: str) -> bool:
-        """Whether Docker has made a volume for the stack's container: the stack's own was deleted just before."""
+        """Whether Docker auto-created the volume for the stack's container, after the original was deleted."""
         found = self.inspect(name)
         return found is not None and found["Config"]["Labels"].get(IDENTITY) == self.identity
 

@@ -39,8 +39,8 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
     """A client of a Docker engine.
 
     Args:
-        at: the address of an engine; None: that of the `docker` command (DOCKER_HOST, DOCKER_CONTEXT, its context).
-        seconds: how long each answer may take.
+        at: the address of an engine; None: the `docker` command's (DOCKER_HOST, DOCKER_CONTEXT, current context).
+        seconds: the timeout of each request.
 
     Raises:
         Refused: Docker does not answer, refuses the connection, or is too old.
@@ -78,7 +78,7 @@ def translated(what: str) -> Iterator[None]:
 
 
 def settled(ask: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
-    """Docker's answer to a request; after a server error the request is repeated for some seconds.
+    """Call Docker, and retry for some seconds after a server error.
 
     While a container stops, requests fail with many different errors; a moment later Docker knows that it has stopped.
     Pausing also fails at times, while a container's processes start others too fast.
@@ -156,7 +156,7 @@ def _message(error: Exception) -> str:
 
 
 def chunks(answer: Response) -> Iterator[tuple[int, bytes]]:
-    """What a program in a container prints, as it comes: the stream (1 stdout, 2 stderr), and the bytes."""
+    """Demultiplex the output of a program in a container: yields the stream (1 stdout, 2 stderr) and the bytes."""
     while head := answer.raw.read(_HEADER.size):
         stream, size = _HEADER.unpack(head)
         yield stream, answer.raw.read(size)

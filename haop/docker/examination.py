@@ -61,12 +61,12 @@ def place(containers: Containers, service: str) -> PlaceSeen:
 
 
 def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str, int]]) -> OutlookSeen:
-    """What a running node sees from its container.
+    """Probe the network, packages and watchdog from inside a running node's container.
 
     Args:
-        containers: those of its host.
+        containers: the containers of the node's host.
         service: the node.
-        places: what it may have to reach, each with host and port.
+        places: the host and port of each address to probe, by name.
 
     Raises:
         HaopError: the container is not running, or its program failed.

@@ -1,4 +1,4 @@
-"""Reports exits of containers: from the kernel, where it shows their processes, else from Docker's event stream."""
+"""Reports exits of containers: from pidfds if their processes are visible, else from Docker's event stream."""
 
 import os
 import select
@@ -20,11 +20,11 @@ from haop.model.service import ENDED, Exit, Problem
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _EVENTS = ["start", "die", "oom", "destroy"]
 _RECONNECT_SECONDS = 0.5
-_CHECK_SECONDS = 0.5  # of whether to end
+_CHECK_SECONDS = 0.5  # how often the stop event is checked
 
 
 def exits(containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-    """See `Runtime.exits`."""
+    """Implements `Runtime.exits` for containers."""
     observer = _Observer(containers, project, names, until)
     threading.Thread(target=observer.run, daemon=True, name="container events").start()
     while not until.is_set():
@@ -36,7 +36,7 @@ def exits(containers: Containers, project: str, names: Sequence[str], until: thr
 
 
 class _Observer:
-    """Reads Docker's events, and waits for the ends of the containers' first processes."""
+    """Reads Docker's events, and waits for the containers' init processes to exit."""
 
     def __init__(self, containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> None:
         self.news: Queue[Exit | Exception] = Queue()
@@ -46,13 +46,13 @@ class _Observer:
         # Not "oom" alone: the kernel may kill one session, and the server keeps running.
         self._filters = {"label": [f"{_PROJECT}={project}"], "event": _EVENTS}
         self._oom: set[str] = set()
-        self._awaited: dict[str, object] = {}  # the starts whose end the kernel will tell
-        self._told: set[str] = set()  # whose end it has told, and Docker has not yet
-        self._ends: dict[str, float] = {}  # when it has told the last end of each
+        self._awaited: dict[str, object] = {}  # by service: a token for the start that a pidfd watches
+        self._told: set[str] = set()  # exits that the kernel has reported, and Docker has not yet
+        self._ends: dict[str, float] = {}  # by service: when the kernel reported the last exit
         self._lock = threading.Lock()
 
     def run(self) -> None:
-        """Until the event is set; an error is news, too."""
+        """Queue exits until the stop event is set. An exception is queued, too."""
         try:
             self._read()
         except Exception as error:  # noqa: BLE001 - raised where the exits are read
@@ -98,7 +98,7 @@ class _Observer:
                 self._await_end(name, container)
         elif action == "oom":
             self._oom.add(name)
-            if name in self._ends:  # Docker may tell this after the end
+            if name in self._ends:  # Docker may send this event after the exit
                 self.news.put(Exit(name, self._ends[name], Problem.OUT_OF_MEMORY, told=True))
         elif action == "destroy":
             self._tell(name, "the container was removed")
@@ -108,7 +108,7 @@ class _Observer:
             self._tell(name, f"exit code {attributes.get('exitCode', 'unknown')}{killed}")
 
     def _tell(self, name: str, reason: str) -> None:
-        """What Docker says; the kernel may have been faster."""
+        """Queue an exit from Docker's events; the kernel may have reported it already."""
         with self._lock:
             self._awaited.pop(name, None)
             told = name in self._told
@@ -116,7 +116,7 @@ class _Observer:
         self.news.put(Exit(name, self._ends[name] if told else time.monotonic(), reason, told))
 
     def _await_end(self, name: str, container: Mapping[str, Any]) -> None:
-        """Let the kernel tell the end of a container that runs."""
+        """Watch a running container's init process through a pidfd."""
         if (descriptor := kernel.first_process(container)) is None:
             return
         start = object()

@@ -49,8 +49,6 @@ class VolumeCache:
 
 
 class ContainerFiles:
-    """Reads and writes files in containers."""
-
     def __init__(self, containers: Finder, cache: VolumeCache) -> None:
         self._containers = containers
         self._inspected, self._verified = cache.inspected, cache.verified
@@ -199,7 +197,7 @@ class ContainerFiles:
             return dict(json.loads(b64decode(answer.headers["X-Docker-Container-Path-Stat"])))
 
     def pieces(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The bytes of a file from an offset on; nothing if the file does not exist. Docker sends only what is read."""
+        """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read."""
         if volume := self.host_volume(service, path):
             with suppress(OutOfReachError):
                 yield from volume.pieces(path, offset)

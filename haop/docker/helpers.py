@@ -1,4 +1,4 @@
-"""Temporary containers: helpers that remove themselves, programs without a network, probes of devices."""
+"""Temporary containers: self-removing helpers, programs without a network, device probes."""
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
@@ -15,24 +15,24 @@ from haop.system.waiting import wait_until
 
 _BEGIN_SECONDS, _END_SECONDS = 15.0, 60.0
 
-_MEMORY = 2**28  # shared, for PostgreSQL
+_MEMORY = 2**28  # /dev/shm, for PostgreSQL
 
 
 def run(
     containers: Containers, name: str, image: str, argv: Sequence[str], *, socket: str, capabilities: Sequence[str]
 ) -> None:
-    """Start it as root in the host's network, with the engine's socket, and wait until it has written a line.
+    """Start a helper as root in the host's network, with Docker's socket, and wait for its first line of output.
 
     Args:
-        containers: of the project; the helper is one of them from now on.
-        name: its name as a service.
-        image: that the host has.
+        containers: the project's containers; the helper becomes one of them.
+        name: the helper's service name.
+        image: an image that the host has.
         argv: the program; it removes its container when it has done its work.
-        socket: of the Docker engine, on the host.
-        capabilities: of the kernel that it needs; it has no others.
+        socket: the path of Docker's socket on the host.
+        capabilities: the Linux capabilities to grant; all others are dropped.
 
     Raises:
-        HaopError: it has ended without a line; with its output.
+        HaopError: the helper exited before it printed a line; includes its stderr.
     """
     end(containers, name)
     client, project = containers.client, containers.project
@@ -73,7 +73,7 @@ def run(
 
 
 def end(containers: Containers, name: str) -> None:
-    """Have it end now, as after its time, and wait until it is gone."""
+    """Stop a helper early, with the same cleanup as at its timeout, and wait until its container is removed."""
     if not (found := containers.inspect(name)):
         return
     with translated(f"end {name}"):
@@ -101,23 +101,23 @@ def run_apart(
     *,
     environment: Mapping[str, str],
     folders: Mapping[str, str],
-    beside: str | None,
+    volumes_from: str | None,
     capabilities: Sequence[str],
 ) -> Generator[bytes, None, None]:
-    """Yield what the program prints, as it comes. The container ends with this, and its own data with it.
+    """Run a program without a network and stream its stdout. The container and its data are removed afterwards.
 
     Args:
-        containers: of the stack.
-        image: of the container.
+        containers: the stack's containers.
+        image: the image of the container.
         argv: the program and its arguments.
-        say: gets each line of its errors.
-        environment: of the program.
-        folders: of this machine, to where the program has them; read-only.
-        beside: a service whose volumes it gets, writable.
-        capabilities: of Linux; it has no others.
+        say: receives each line of stderr.
+        environment: the program's environment.
+        folders: read-only mounts, from source to target.
+        volumes_from: a service whose volumes are mounted writable.
+        capabilities: the Linux capabilities to grant; all others are dropped.
 
     Raises:
-        HaopError: it failed, with its last lines.
+        HaopError: the program failed; includes its last lines.
     """
     client, name = containers.client, f"{containers.project}-restore"
     lines: deque[str] = deque(maxlen=3)
@@ -126,7 +126,7 @@ def run_apart(
         settings = client.create_host_config(
             binds=[f"{source}:{target}:ro" for source, target in folders.items()],
             network_mode="none",
-            volumes_from=[containers.id(beside)] if beside else None,
+            volumes_from=[containers.id(volumes_from)] if volumes_from else None,
             cap_drop=["ALL"],
             cap_add=[*capabilities],
             security_opt=["no-new-privileges:true"],
@@ -141,7 +141,7 @@ def run_apart(
             environment=dict(environment),
             host_config=settings,
             labels={IDENTITY: containers.identity or ""},
-            stdin_open=True,  # its input ends with this process
+            stdin_open=True,  # stdin is closed when haop exits
         )["Id"]
         try:
             for stream, piece in _started(containers, made):
@@ -167,7 +167,7 @@ def _remove_leftover(containers: Containers, name: str) -> None:
 
 
 def _started(containers: Containers, made: str) -> Iterator[tuple[int, bytes]]:
-    """Start a container; what it prints, from the beginning, each piece with the number of its stream."""
+    """Attach to a container and start it; yields all its output as (stream number, chunk)."""
     client = containers.client
     address = f"{client.base_url}/v{client.api_version}/containers/{made}/attach"
     streams = {"stream": 1, "stdin": 1, "stdout": 1, "stderr": 1}
@@ -187,7 +187,7 @@ def is_writable(containers: Containers, image: str, device: str, target: str) ->
         )
         try:
             client.start(made["Id"])
-        except APIError:  # Docker looks for the device only now
+        except APIError:  # Docker checks the device only at the start
             return False
         else:
             return not client.wait(made["Id"])["StatusCode"]

@@ -46,7 +46,7 @@ class HostVolume:
         return cls(mount["Source"], PurePosixPath(mount["Destination"]), mount.get("Name", ""))
 
     def is_at(self, modified: str) -> bool:
-        """Whether this is the folder that Docker means: another Docker may have a volume with the same name.
+        """Whether the folder's mtime matches Docker's: another Docker may have a volume with the same name.
 
         Args:
             modified: the modification time of the mount, from Docker.

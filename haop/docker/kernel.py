@@ -1,8 +1,8 @@
-"""What this machine's kernel knows of containers: a millisecond after a process has ended, also while Docker is busy.
+"""Inspects containers through /proc and cgroups: current within a millisecond of an exit, also while Docker is busy.
 
-Docker answers questions about a container that has ended only when it has taken down its network: after 0.2 s and more.
-The kernel shows no processes of a virtual machine (Docker Desktop), and none to a program in a container. So before its
-word counts, it has to have shown a process of a container that runs.
+Docker answers requests about an exited container only after it has torn down the network, which takes 0.2 s or more.
+Container processes are not visible if Docker runs in a virtual machine (Docker Desktop), or haop in a container. So a
+missing process proves an exit only after a process of a running container has been visible.
 """
 
 import os
@@ -20,28 +20,28 @@ _GROUPS = "/sys/fs/cgroup"
 
 
 def first_process(container: Mapping[str, Any]) -> int | None:
-    """A pidfd of the container's first process; None if it has none, or this kernel does not show it.
+    """A pidfd of the container's init process; None if it has none, or it is not visible.
 
-    When it ends, the kernel has ended every other process of the container.
+    When the init process has exited, the kernel has killed every other process of the container.
 
     Args:
-        container: Docker's details.
+        container: the result of `docker inspect`.
     """
     if not hasattr(os, "pidfd_open"):
         return None
     process = int(container["State"]["Pid"])
     try:
         descriptor = os.pidfd_open(process)
-    except OSError:  # it does not run, or not here
+    except OSError:  # it is not running, or not on this kernel
         return None
-    if is_of(process, str(container["Id"])):  # from now on another process with this ID would not matter
+    if is_of(process, str(container["Id"])):  # the pidfd is open, so later PID reuse is harmless
         return descriptor
     os.close(descriptor)
     return None
 
 
 def shows(container: Mapping[str, Any]) -> bool:
-    """Whether this kernel shows the processes of a container."""
+    """Whether a container's processes are visible to this kernel."""
     if (descriptor := first_process(container)) is None:
         return False
     os.close(descriptor)
@@ -49,10 +49,10 @@ def shows(container: Mapping[str, Any]) -> bool:
 
 
 def has_common_share(container: Mapping[str, Any]) -> bool:
-    """Whether a container is in the control group `/docker`, where all together count as one program for the CPU.
+    """Whether a container is in the cgroup `/docker`, where all containers together get the CPU share of one program.
 
-    That is the default of Docker's driver `cgroupfs` (dockerd's manual, "Default cgroup parent"). False if this kernel
-    does not show the container.
+    That is the default of Docker's driver `cgroupfs` (dockerd's manual, "Default cgroup parent"). False if the
+    container is not visible.
     """
     try:
         return f"/docker/{container['Id']}" in _paths(int(container["State"]["Pid"])).values()
@@ -61,46 +61,46 @@ def has_common_share(container: Mapping[str, Any]) -> bool:
 
 
 def runs(container: str) -> bool:
-    """Whether the container with this ID may have a process. Only where this kernel shows such processes."""
+    """Whether the container with this ID may have a process. Meaningful only if container processes are visible."""
     try:
         return any(_processes(container))
-    except OSError:  # no memory, no file descriptor: that proves no end
+    except OSError:  # out of memory or file descriptors: that does not prove an exit
         return True
 
 
 def kill(container: str) -> None:
-    """Send SIGKILL to each process of the container with this ID, if this user may. It proves nothing: see `runs`.
+    """Send SIGKILL to each process of the container with this ID, if permitted. Verify with `has_processes`.
 
-    Docker kills only the first process. It thaws a paused container to let that one end, and the others go on for a
-    moment: they acknowledge commits.
+    Docker kills only the init process. It thaws a paused container so that this process can exit, and the others run
+    for a moment: long enough to acknowledge commits.
     """
-    with suppress(OSError):  # Docker does it then
+    with suppress(OSError):  # Docker's own kill follows
         found = [*_processes(container)] if hasattr(os, "pidfd_open") else []
         freezer = _freezer(found[0]) if found and is_frozen(found[0], container) else None
         for process in found:
             with suppress(ProcessLookupError), FileIO(os.pidfd_open(process)) as handle:
-                if is_of(process, container):  # another process may have had this ID since
+                if is_of(process, container):  # the PID may have been reused
                     signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
         if freezer and freezer.name == "freezer.state" and container in freezer.parent.name:
-            freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not end
+            freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not exit
 
 
 def is_frozen(process: int, container: str) -> bool:
-    """Whether a process is of that container, and its control group is frozen, as `docker pause` does it."""
+    """Whether a process belongs to the container and its cgroup is frozen, as by `docker pause`."""
     try:
         said = files.of_kernel(_known_freezer(process, container))
-    except OSError:  # no memory, no file descriptor: that is not remembered
+    except OSError:  # out of memory or file descriptors: the failure is not cached
         return False
     return (b"FROZEN" in said or b"frozen 1" in said) and is_of(process, container)
 
 
-@lru_cache(maxsize=16)  # a guard asks ten times a second
+@lru_cache(maxsize=16)  # the guard calls this ten times a second
 def _known_freezer(process: int, container: str) -> str:
     return str(_freezer(process) or "") if container.encode() in _groups(process) else ""
 
 
 def _freezer(process: int) -> Path | None:
-    """The file that says whether the control group of a process is frozen: of cgroup v1, else of v2."""
+    """The file with the freezer state of a process's cgroup: v1 if present, else v2."""
     paths = _paths(process)
     if "freezer" in paths:
         return Path(f"{_GROUPS}/freezer{paths['freezer']}/freezer.state")
@@ -108,7 +108,7 @@ def _freezer(process: int) -> Path | None:
 
 
 def _paths(process: int) -> dict[str, str]:
-    """The control groups of a process, by their controllers; that of cgroup v2 names none."""
+    """The cgroup paths of a process, by controller; the key for cgroup v2 is empty."""
     return dict(line.split(":", 2)[1:] for line in os.fsdecode(_groups(process)).split("\n") if line)
 
 
@@ -118,7 +118,7 @@ def _processes(container: str) -> Iterator[int]:
 
 
 def is_of(process: int, container: str) -> bool:
-    """Whether a process is one of that container: the name of its control group has the ID, whatever the driver."""
+    """Whether a process belongs to the container: with every driver, its cgroup path contains the container ID."""
     try:
         return container.encode() in _groups(process)
     except OSError:
@@ -129,5 +129,5 @@ def _groups(process: int | str) -> bytes:
     try:
         with open(f"/proc/{process}/cgroup", "rb", buffering=0) as groups:  # noqa: PTH123 - see above
             return groups.read()
-    except (FileNotFoundError, ProcessLookupError):  # it has ended
+    except (FileNotFoundError, ProcessLookupError):  # the process has exited
         return b""

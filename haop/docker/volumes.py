@@ -1,4 +1,7 @@
-"""Adopted volumes, by their name or path in `haop.toml`: labels cannot be added to an existing volume."""
+"""Finds the containers that use a volume, and checks adopted volumes.
+
+Adopted volumes are identified by their name or path in `haop.toml`: labels cannot be added to an existing volume.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,1 +1,1 @@
-"""Runtimes run services. They do not know about replication."""
+"""Runtimes run services and know nothing about replication. Begin with `base.py`, their interface."""

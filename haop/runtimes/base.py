@@ -19,7 +19,7 @@ Step: TypeAlias = Callable[[str], AbstractContextManager[Callable[[str], None]]]
 
 
 STOP_SECONDS = 120
-RESTORED = "restored"  # what a data directory is called until it takes the place of a node's
+RESTORED = "restored"  # suffix of a restored data directory until it replaces the node's
 
 
 class Runtime(Protocol):
@@ -41,7 +41,7 @@ class Runtime(Protocol):
         """The address of a node for haop's host, or for its peers."""
 
     def check(self, settings: str) -> None:
-        """Refuse what could not start, with the reason: a port in use, settings that PostgreSQL rejects."""
+        """Refuse a configuration that could not start: a port in use, settings that PostgreSQL rejects."""
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Create what services need: images, networks, volumes, containers. Starts nothing.
@@ -50,7 +50,7 @@ class Runtime(Protocol):
             Running services that have an older configuration.
 
         Raises:
-            Refused: something that exists belongs to another cluster.
+            Refused: an existing resource belongs to another cluster.
         """
 
     def provide(self, services: Mapping[str, Service]) -> None:
@@ -80,7 +80,7 @@ class Runtime(Protocol):
         """Log entries, ordered by time; read only as far as needed.
 
         Args:
-            names: of the nodes; only one with `newest_first`.
+            names: the nodes; only one with `newest_first`.
             follow: whether to wait for new entries.
             since: the time of the oldest entry.
             newest_first: start with the newest entry.
@@ -89,23 +89,23 @@ class Runtime(Protocol):
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """Report each exit of these nodes' servers at once, with events instead of polling.
 
-        Every exit is reported once, whatever its cause, and perhaps again (`told`) with the reason; earlier exits are
+        Every exit is reported once, whatever its cause, and perhaps a second time with the reason; earlier exits are
         not. Nodes may restart, be recreated or not exist yet. If the source of the events was down itself (a restart of
         Docker), the nodes that are not running afterwards are reported. Waiting costs almost nothing.
 
         Args:
-            names: of the nodes.
-            until: after it is set, this ends within about a second.
+            names: the nodes.
+            until: once it is set, the iterator stops within about a second.
 
         Raises:
             HaopError: exits cannot be observed, now or any more.
         """
 
     def frozen(self, name: str) -> bool:
-        """Whether the kernel shows that all processes of a node are stopped; False if it cannot tell. Costs little."""
+        """Whether all processes of a node are frozen, according to the kernel; False if unknown. Cheap to call."""
 
     def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
-        """Remove what `create` has created, after all is stopped; with `volumes`, also the data of all services."""
+        """Remove the resources from `create`, once all services are stopped; with `volumes`, also their data."""
 
     def kill(self, name: str) -> None:
         """Kill all processes of a service with SIGKILL."""
@@ -114,13 +114,13 @@ class Runtime(Protocol):
         """Freeze a service's processes; they keep their sockets and memory, but do not answer."""
 
     def resume(self, name: str) -> None:
-        """Unfreeze them."""
+        """Undo `pause`."""
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """Run a service's script once more, beside the service, and wait. Returns what it prints.
+        """Run a service's script with these arguments, alongside the running service; returns its output.
 
         Raises:
-            HaopError: it failed; with its last lines.
+            HaopError: the script failed; includes its last lines.
         """
 
     def run_apart(
@@ -131,16 +131,16 @@ class Runtime(Protocol):
         The script is stopped when the generator is closed.
 
         Args:
-            service: whose script runs. It finds a place for data in `HAOP_PLACE`: a path that does not exist yet.
-            arguments: of the script.
-            say: gets each line of its errors.
-            node: whose data are beside that place; None: what is there is deleted at the end.
+            service: the service whose script runs. `HAOP_PLACE` is a path for its data, and does not exist yet.
+            arguments: the script's arguments.
+            say: receives each line of stderr.
+            node: put `HAOP_PLACE` next to this node's data directory; None: the data are deleted at the end.
 
         Raises:
-            HaopError: it failed; with its last lines.
+            HaopError: the script failed; includes its last lines.
         """
 
-    # What follows has a default, because only some runtimes need it.
+    # The remaining members have defaults, because only some runtimes need them.
 
     @property
     def data(self) -> "Data | None":
@@ -149,7 +149,7 @@ class Runtime(Protocol):
 
     @property
     def machines(self) -> "Machines | None":
-        """None if all services are on this machine."""
+        """Host-level fault injection; None if all services are on this machine."""
         return None
 
     def containers(self, name: str) -> "Containers":
@@ -181,7 +181,7 @@ class Runtime(Protocol):
         return None
 
     def lend(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
-        """Let the servers reach a server of this machine while the context is open; the address that they use."""
+        """Expose a server of this machine to the nodes while the context is open; yields the address that they use."""
         return nullcontext(place)
 
     def psql(self) -> Path | None:
@@ -204,19 +204,19 @@ class Machines(Protocol):
 
     @property
     def obstacle(self) -> str | None:
-        """Why no machine can fail alone; None if each can."""
+        """Why host faults cannot be injected (a host cannot fail on its own); None if they can."""
 
     def power_off(self, name: str) -> None:
-        """Make the machine of a service disappear for a minute at most, with everything that runs there."""
+        """Simulate a power failure of a service's host, with everything on it, for a minute at most."""
 
     def drop_inbound(self, name: str) -> None:
-        """Let nothing from the other machines arrive at that of a service, which still sends, for a minute at most."""
+        """Drop packets from the other hosts to a service's host, for a minute at most. Outbound packets still pass."""
 
     def interrupt(self, names: Sequence[str]) -> None:
         """Kill services, which start again by themselves after a minute at most."""
 
     def clear_faults(self) -> None:
-        """End at once whatever of that is in force."""
+        """Clear all of these faults immediately."""
 
 
 class Files(Protocol):
@@ -226,7 +226,7 @@ class Files(Protocol):
         """Whether a file exists."""
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
-        """A file; None if it does not exist."""
+        """The content of a file; None if it does not exist."""
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on; none if it does not exist. Close the generator to stop early."""
@@ -243,19 +243,19 @@ class Data(Files, Protocol):
     """The nodes' data directories and fence markers, also of stopped nodes."""
 
     def take_back(self, to: str) -> None:
-        """Remove what `lend` gave to a running service, if anything."""
+        """Remove the files that `share_files` gave to a running service, if any."""
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
         """Copy the WAL that was kept beside the data directory into a folder, which is created; returns the names."""
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
-        """Remove the kept WAL with these names; what cannot be removed now stays."""
+        """Remove the kept WAL with these names; WAL that cannot be removed yet stays."""
 
     def fence(self, name: str, *, damaged: bool = False) -> None:
         """Kill a node, write its fence marker, prevent its restart; verified. An interrupted rewind stays marked.
 
         Args:
-            name: of the node.
+            name: the node.
             damaged: whether its WAL is damaged: only a rebuild can then make it a standby.
         """
 
@@ -280,7 +280,7 @@ class Data(Files, Protocol):
         """Allow a fenced node to start again, but only as a standby.
 
         Args:
-            name: of the node.
+            name: the node.
             rebuild: whether a clone replaces its data, once the clone is complete.
 
         Raises:
@@ -295,9 +295,9 @@ class Data(Files, Protocol):
         """
 
     def replace(self, name: str) -> None:
-        """Let a stopped node start as the primary, with the data that `run_apart` has made beside its own.
+        """Let a stopped node start as the primary, on the data that `run_apart` restored next to its data directory.
 
-        Its own data stay beside them. Only safe if no other node can become the primary.
+        The old data directory is kept. Only safe if no other node can become the primary.
         """
 
     def replacing(self, name: str) -> bool:

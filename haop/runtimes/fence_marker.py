@@ -1,4 +1,10 @@
-"""A node's fence marker, and the seal that makes PostgreSQL itself refuse to start on fenced data. Pure."""
+"""A node's fence marker, and the seal that makes PostgreSQL itself refuse to start on fenced data. Pure.
+
+Only haop and the node script read the marker, a file next to the data directory. But every server reads
+`postgresql.auto.conf`. The seal is a line there that includes a file that does not exist: PostgreSQL refuses to start
+and prints the file's name, which states the reason. The node script removes the line when the node becomes a standby,
+or the primary again.
+"""
 
 from collections.abc import Callable
 
@@ -8,7 +14,7 @@ FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate",
 # Fenced, and only a rebuild can make the node a standby. "stranded" is written by the node script, which has kept the
 # WAL; "damaged" by a failover.
 STRANDED, DAMAGED = "stranded", "damaged"
-# Recovered data are beside those of the node, which is to be the primary with them.
+# Restored data are next to the node's data directory; the node will start on them as the primary.
 RESTORED = "restored"
 UNKNOWN = "unknown"  # any other text: the node cannot be the primary, but nothing else follows
 BYTES_AT_MOST = 1024
@@ -134,13 +140,6 @@ def before_rebuild(word: str) -> str:
     return word.removeprefix(REBUILD).strip() if is_rebuild(word) else word
 
 
-# Makes PostgreSQL itself refuse to start on a fenced node's data, with the reason. Pure.
-#
-# Only haop and the node script read the fence marker beside the data. But every server reads `postgresql.auto.conf`. A
-# line there includes a file that does not exist: PostgreSQL refuses to start and prints the file's name, which is the
-# reason. The node script removes the line when the node becomes a standby, or the primary again.
-
-
 def line(name: str) -> str:
     """The line with which PostgreSQL refuses to start.
 
@@ -155,7 +154,7 @@ def note(name: str, marker: str) -> str:
     """The text of `FENCED.txt` in the data directory.
 
     Args:
-        name: of the node.
+        name: the node.
         marker: the file name of the fence marker beside the data directory.
     """
     return f"""haop has FENCED {name}: another node was promoted, or was about to be.

@@ -1,1 +1,4 @@
-"""The operating system: time, waiting, signals, programs, processes, users and files."""
+"""The operating system: time, waiting, signals, programs, processes, users and files.
+
+The modules are independent tools; `programs.py` and `waiting.py` are the most used.
+"""

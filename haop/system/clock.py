@@ -15,28 +15,22 @@ class Clock(Protocol):
     """A source of time."""
 
     def monotonic(self) -> float:
-        """Seconds that never go back; differences are durations."""
+        """Monotonic seconds; only differences are meaningful."""
 
     def now(self) -> datetime:
         """The wall clock, in UTC."""
 
-    def sleep(self, seconds: float) -> None:
-        """Wait that many seconds."""
+    def sleep(self, seconds: float) -> None: ...
 
 
 class SystemClock:
-    """The machine's own clock."""
-
     def monotonic(self) -> float:
-        """Seconds of the system's monotonic clock."""
         return time.monotonic()
 
     def now(self) -> datetime:
-        """The wall clock, in UTC."""
         return datetime.now(UTC)
 
     def sleep(self, seconds: float) -> None:
-        """Sleep."""
         time.sleep(seconds)
 
 
@@ -45,7 +39,7 @@ SYSTEM_CLOCK = SystemClock()
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """A moment by two clocks: the wall clock, which can be changed, and the seconds since the last boot."""
+    """A timestamp from two clocks: the wall clock, which can be changed, and the seconds since the last boot."""
 
     wall: datetime
     boot: str  # the boot that the seconds are counted from; empty if unknown
@@ -53,7 +47,7 @@ class Moment:
 
 
 def moment() -> Moment:
-    """Now. The seconds also count while the machine is suspended."""
+    """The current timestamp. Its seconds also count while the machine is suspended."""
     seconds = time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
     return Moment(SYSTEM_CLOCK.now(), boot_id(), seconds)
 
@@ -67,14 +61,13 @@ def boot_id() -> str:
         return ""
 
 
-# One value shortens the waits that are policy: back-off, settling, warm-up, monitoring.
-#
-# It exists for tests, and is in the environment so that the guard's process has it, too. Time limits and the detection
-# of failures never pass through here: shortened, they would make a busy machine fail over.
-
-
 def scaled(seconds: float) -> float:
-    """So many seconds, times `HAOP_TIME_SCALE` if that is a number above 0 and below 1."""
+    """`seconds`, times `HAOP_TIME_SCALE` if that is a number above 0 and below 1.
+
+    Use it for waits that are policy: back-off, settling, warm-up, monitoring. Never use it for timeouts or failure
+    detection: shortened, they would make a busy machine fail over. The factor exists for tests, and is an environment
+    variable so that the guard's process inherits it.
+    """
     try:
         factor = float(os.environ.get(TIME_SCALE, "1"))
     except ValueError:

@@ -163,6 +163,6 @@ def sources(*templates: str) -> list[Path]:
 
 
 def built(name: str, *files: Path, base: str = "") -> str:
-    """The name of an image that haop builds: another one for other files or another base, so that it is built anew."""
+    """The tag of an image that haop builds: a hash of its files and base image, so that a change causes a rebuild."""
     text = "".join(file.read_text(encoding="utf-8") for file in files) + base
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:12]}"

@@ -76,7 +76,7 @@ def paused(process: psutil.Process) -> bool:
 
 
 def is_awake(pid: int, known: str | None) -> bool:
-    """Whether exactly this process is neither stopped nor ended, from one short read; False: ask psutil."""
+    """Whether exactly this process is neither stopped nor dead, from one short read. On False, check with psutil."""
     fields = files.of_kernel(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
     return bool(fields and known and fields[0] in "RSD" and known.endswith(f":{fields[19]}"))
 

@@ -1,4 +1,4 @@
-"""Lets this process run when a busy machine runs little else, as far as its user may: nobody gains a right."""
+"""Raises the CPU, I/O and memory priority of this process, as far as its user is permitted; grants no privileges."""
 
 import ctypes
 import os
@@ -24,7 +24,7 @@ _WHAT_IS_USED = 1 | 2 | 4
 
 @dataclass(frozen=True, slots=True)
 class Priority:
-    """What a process has got."""
+    """The priority that a process has obtained."""
 
     cpu: str = _NORMAL  # "real-time", "nice -10"
     io: str = _NORMAL  # "real-time", "best-effort 0"
@@ -32,7 +32,7 @@ class Priority:
 
     @classmethod
     def parse(cls, document: object) -> "Priority":
-        """From JSON, which another version of haop may have written.
+        """Parse JSON that another version of haop may have written.
 
         >>> Priority.parse(None) == Priority.parse({"new": 1}) == Priority()
         True
@@ -45,27 +45,27 @@ class Priority:
 
 
 class Lateness:
-    """How long the machine lets a thread of ordinary priority wait, and so a server, too."""
+    """The scheduling delay of a thread with normal priority, which also applies to the servers."""
 
     def __init__(self) -> None:
         self._due = monotonic() + _PACE_SECONDS
         self._last = 0.0
 
     def wake(self) -> None:
-        """For that thread, after each of its pauses."""
+        """Called by the measuring thread after each sleep."""
         now = monotonic()
         self._last, self._due = now - self._due, now + _PACE_SECONDS
 
     def seconds(self) -> float:
-        """How late it was last time, or is by now."""
+        """The delay of the last wake-up, or of the overdue one if that is longer."""
         return max(self._last, monotonic() - self._due)
 
 
 @contextmanager
 def raised() -> Iterator[tuple[Priority, Lateness]]:
-    """Raise the priority of the main thread, and of those that it starts, for good. Only on Linux.
+    """Permanently raise the priority of the main thread and of the threads that it starts. Only on Linux.
 
-    Programs that `haop.system.programs` starts keep the former priority. The lateness is measured within this block.
+    Programs that `haop.system.programs` starts keep the former priority. The delay is measured within this block.
     """
     lateness = Lateness()
     programs.keep_priority()
@@ -74,10 +74,10 @@ def raised() -> Iterator[tuple[Priority, Lateness]]:
 
 
 def _raise_cpu() -> str:
-    with suppress(OSError):  # root may not either, in a control group without real-time budget
+    with suppress(OSError):  # fails also for root, in a cgroup without a real-time budget
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
         return _REAL_TIME
-    for value in range(_NICEST, os.nice(0)):  # RLIMIT_NICE may allow a part
+    for value in range(_NICEST, os.nice(0)):  # RLIMIT_NICE may allow only a smaller increase
         with suppress(OSError):
             os.setpriority(os.PRIO_PROCESS, 0, value)
             break
@@ -93,9 +93,9 @@ def _raise_io() -> str:
 
 
 def _lock_memory() -> bool:
-    """Only if there is no limit: at a limit the process would get no more memory, and no new thread."""
+    """Lock memory only if no limit applies: at the limit, allocations and new threads would fail."""
     soft, hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)
-    if soft != resource.RLIM_INFINITY:  # whoever may lock with a limit of 0 is exempt from it (CAP_IPC_LOCK)
+    if soft != resource.RLIM_INFINITY:  # with a limit of 0, locking succeeds only with CAP_IPC_LOCK
         resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, hard))
     try:
         return not ctypes.CDLL(None).mlockall(_WHAT_IS_USED)

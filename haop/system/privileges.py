@@ -1,4 +1,4 @@
-"""The user whose rights haop uses, as root, for programs and files that belong to another user."""
+"""Drops root's privileges for programs and files of another user, and refuses projects that others can change."""
 
 import ctypes
 import grp
@@ -78,7 +78,7 @@ def become_owner(folder: Path, *more: Path) -> str | None:
     The owner may have put files there that root would read, write or run. With the owner's own rights that is harmless.
 
     Args:
-        folder: of a project, or for a new one; its path has no symbolic link.
+        folder: the folder of an existing or new project; its path has no symbolic link.
         more: other files that control what haop does.
 
     Raises:
@@ -114,8 +114,8 @@ def require_trusted(folder: Path, *names: str) -> None:
     """Refuse a project in which other users, except root, can control what haop does.
 
     Args:
-        folder: of the project.
-        names: of its files that control haop; they may be missing.
+        folder: the project's folder.
+        names: the files in it that control haop; they may be missing.
 
     Raises:
         Refused: a file belongs to another user, or haop runs as root and other users can write there.

@@ -97,9 +97,9 @@ def pieces(
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
 ) -> Iterator[bytes]:
-    """Run a program without a time limit, and yield what it prints, as it comes; `say` gets each line of its errors.
+    """Run a program without a time limit, and stream its stdout; `say` receives each line of stderr.
 
-    Its standard input ends with this process, so that it can notice that.
+    Its stdin is closed when this process exits, so that the program can detect that.
 
     Raises:
         CommandFailed: it could not be started, or failed.
@@ -121,7 +121,7 @@ def pieces(
                 yield piece
         finally:
             assert child.stdin
-            child.stdin.close()  # if it is to end early, it ends now
+            child.stdin.close()  # EOF asks the program to exit early
             reader.join()
     if child.returncode:
         raise CommandFailed(f"{argv[0]} failed with exit code {child.returncode}: {' / '.join(lines) or 'no output'}")
@@ -131,7 +131,7 @@ def pieces(
 def _started(
     argv: Sequence[str], environment: Mapping[str, str] | None, cwd: Path | None, **options: Any
 ) -> Iterator["subprocess.Popen[str]"]:
-    """A program that runs without haop's terminal and ends with this block, also after Ctrl-C.
+    """Start a program without haop's terminal; it does not outlive this block, also after Ctrl-C.
 
     Another user's program could type into the terminal (TIOCSTI of ioctl_tty(2)), and root's shell reads from there.
     """
@@ -156,7 +156,7 @@ def _started(
 
 
 def _end(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: object) -> None:
-    """End an interrupted program with all its children. It gets time to clean up, unless it timed out."""
+    """Kill an interrupted program with all its children. It gets time to clean up, unless it timed out."""
     if kind:
         for number in (signal.SIGKILL,) if kind is subprocess.TimeoutExpired else (signal.SIGINT, signal.SIGKILL):
             with suppress(ProcessLookupError):
@@ -167,17 +167,17 @@ def _end(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: o
 
 @contextmanager
 def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str) -> Iterator[None]:
-    """Run a program while the context is open, again if it ends; it also ends if this process is killed.
+    """Run a program while the context is open, and restart it if it exits. It is killed if this process dies.
 
     Args:
         argv: the program.
         environment: replaces that of haop.
-        ready: the line that it prints once it is.
+        ready: the line that the program prints when it is ready.
 
     Raises:
-        CommandFailed: it could not be started, or has ended before that; with its message.
+        CommandFailed: it could not be started, or exited before it was ready; includes its message.
     """
-    # A shell waits for the end of its input, and then ends its whole group: a program may have reasons to go on.
+    # A shell waits for EOF on stdin, then kills its process group: the program itself may ignore EOF.
     script = """ended=$1; shift
         while :; do "$@" </dev/null 2>&1; echo "$ended"; sleep 1; done &
         exec >/dev/null; cat; kill 0"""
@@ -217,7 +217,7 @@ def hand_over(argv: Sequence[str], *, environment: Mapping[str, str]) -> int:
         with _start(argv, env=dict(environment)) as child:
             try:
                 return child.wait()
-            except BaseException:  # haop itself has to end
+            except BaseException:  # haop itself is exiting
                 child.terminate()
                 child.wait()
                 raise
@@ -239,7 +239,7 @@ def spawn(
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
 ) -> int:
-    """Start a program that keeps running after haop ends, in its own session, and return its process ID.
+    """Start a program that outlives haop, in its own session, and return its process ID.
 
     Its output is appended to the file `log`, or written to that descriptor. It has no terminal, so Ctrl-C in haop's
     terminal does not reach it.
@@ -262,12 +262,12 @@ def spawn(
 
 
 def keep_priority() -> None:
-    """From now on programs get the priority that this thread has now, whatever it has later.
+    """Make programs that are started later inherit this thread's current priority, even if that changes.
 
     A program inherits it from the thread that starts it. SCHED_RESET_ON_FORK would reset new threads, too.
     """
     starter = ThreadPoolExecutor(1, "starter")
-    starter.submit(int).result()  # its thread begins with the first task
+    starter.submit(int).result()  # the pool creates its thread for the first task
     _STARTERS.append(starter)
 
 
@@ -277,7 +277,7 @@ def _start(argv: Sequence[str], **options: Any) -> "subprocess.Popen[str]":
 
 
 def reap(pid: int) -> None:
-    """Collect the exit status of a child process that has ended, so that it does not stay a zombie."""
+    """Collect the exit status of a child process that has exited, so that it does not stay a zombie."""
     try:
         os.waitpid(pid, os.WNOHANG)
     except ChildProcessError:

@@ -1,4 +1,4 @@
-"""How an operation tells where it is."""
+"""Progress reporting for operations."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -6,17 +6,16 @@ from typing import Protocol
 
 
 class Progress(Protocol):
-    """Shown while something runs."""
+    """Shows the steps of a running operation."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
-        """A step that begins, and ends with the context; what is called in it says how far it is."""
+        """A step that lasts as long as the context; yields a function that reports progress within the step."""
 
 
 class Unseen:
-    """For callers that report in another way."""
+    """Shows nothing; for callers that report in another way."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
-        """Shows nothing."""
         return nullcontext(lambda _: None)
 
 

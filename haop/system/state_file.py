@@ -1,7 +1,7 @@
 """haop's own small files, written atomically.
 
-haop must be able to write which nodes may be promoted even when the disk is full. So each file has a second one beside
-it, `NAME.new`, with disk blocks already allocated: the next content is written there, then that file is renamed.
+haop must be able to record which nodes may be promoted even when the disk is full. So each file has a spare,
+`NAME.new`, with disk blocks already allocated: the next content is written there, then that file is renamed.
 """
 
 import os

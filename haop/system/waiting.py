@@ -10,7 +10,7 @@ from haop.errors import DeadlineExceeded
 from haop.system.clock import SYSTEM_CLOCK, Clock
 
 T = TypeVar("T")
-# A pause is as long as the last probe took, or as this part of the wait so far, up to a limit: waiting uses at most
+# A pause is as long as the last probe took, or this fraction of the wait so far, up to a limit: waiting uses at most
 # half a core, and little while a server needs it to start.
 _PART, _LONGEST_PAUSE = 1 / 40, 0.25
 _LOG = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ def wait_until(
         if answered >= started + deadline:
             raise DeadlineExceeded(f"gave up after {deadline:g} s waiting for {waiting_for}", hint=hint)
         longer = min(max(answered - asked, (answered - started) * _PART), _LONGEST_PAUSE)
-        clock.sleep(min(max(pause, longer), started + deadline - answered))  # the last look is at the deadline
+        clock.sleep(min(max(pause, longer), started + deadline - answered))  # the last probe is at the deadline
         asked = clock.monotonic()
     _LOG.debug("waited for %s  %.3f s", waiting_for, clock.monotonic() - started)
     return answer
@@ -83,7 +83,7 @@ def meanwhile(act: Callable[[], object], pauses: Iterable[float], *, name: str) 
 
 @contextmanager
 def running(targets: Sequence[Callable[[], None]], stop: threading.Event) -> Iterator[None]:
-    """Run each target in its own thread; at the end set `stop`, and wait until all threads have ended."""
+    """Run each target in its own thread; at the end set `stop`, and join all threads."""
     threads = [threading.Thread(target=target, daemon=True) for target in targets]
     for thread in threads:
         thread.start()

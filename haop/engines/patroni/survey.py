@@ -195,7 +195,7 @@ def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
         lambda _: None,
         environment={"PGDATA": layout(nodes.spec.postgres).data},
         folders={},
-        beside=node,
+        volumes_from=node,
         capabilities=(),
     )
     return b"".join(pieces).decode(errors="replace")

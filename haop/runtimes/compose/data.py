@@ -26,17 +26,14 @@ class ContainerData:
         return self._stack.containers
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
-        """A file of the data directory."""
         self._ensure_access(name)
         return self._containers.files.read(name, self._stack.data / path)
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The chunks of a file from an offset on."""
         self._ensure_access(name)
         return self._containers.files.pieces(name, self._stack.data / path, offset)
 
     def holds(self, name: str, path: PurePosixPath) -> bool:
-        """Whether the file exists."""
         self._ensure_access(name)
         return self._containers.files.size(name, self._stack.data / path) is not None
 
@@ -56,7 +53,6 @@ class ContainerData:
             self._containers.execute(to, "rm", "-rf", str(self._lent))
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        """Copy the WAL that the node script has kept beside the data."""
         if not self._containers.inspect(name):
             return ()
         return kept_wal.collect_from_container(self._containers, name, self._kept, into)
@@ -71,7 +67,7 @@ class ContainerData:
         self._stack.fence.fence(name, damaged=damaged)
 
     def fence_dead(self, name: str) -> bool:
-        """By the kernel, where it shows the containers' processes."""
+        """Possible only if container processes are visible to this kernel."""
         return self._stack.fence.fence_dead(name)
 
     def enforce(self, name: str) -> str | None:
@@ -93,17 +89,13 @@ class ContainerData:
         self._stack.fence.open_for_restored(name)
 
     def replacing(self, name: str) -> bool:
-        """According to its marker."""
         return bool(self._containers.inspect(name)) and self._stack.fence.word(name) == fence_marker.RESTORED
 
     def rejoining(self, name: str) -> bool:
-        """According to its marker."""
         return self._stack.runs(name) and fence_marker.is_on_its_way(self._stack.fence.word(name))
 
     def rebuilding(self, name: str) -> bool:
-        """According to its marker."""
         return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.word(name))
 
     def give_back(self, name: str) -> None:
-        """Restore the marker from before the rebuild."""
         self._stack.fence.give_back(name)

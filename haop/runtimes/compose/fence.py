@@ -60,9 +60,10 @@ class ContainerFence:
         self._kill(name)  # a container that Docker has restarted meanwhile
 
     def fence_dead(self, name: str) -> bool:
-        """Write the marker of a node without processes; whether it is fenced now, although Docker is still busy.
+        """Fence a node that has no processes, without waiting for Docker; returns whether it is fenced.
 
-        Whatever Docker starts later reads the marker. False: a process may be left, or the disk is out of reach.
+        A container that Docker starts later reads the marker. False: a process may be left, or haop cannot write to the
+        volume directly.
         """
         if not self._containers.are_shown(self._peers(name)) or not self._containers.has_lost_its_first_process(name):
             return False
@@ -72,7 +73,7 @@ class ContainerFence:
         return self._is_dead(name)  # Docker may have restarted it before the marker was there
 
     def has_just_ended(self, name: str) -> bool:
-        """Whether a node has ended a moment ago: Docker does not answer about it yet."""
+        """Whether a node exited a moment ago, so that Docker does not answer requests about it yet."""
         return self._containers.has_just_ended(name, self._peers(name))
 
     def _is_dead(self, name: str) -> bool:
@@ -104,7 +105,7 @@ class ContainerFence:
             self._seal(name)
             return None
         if found := self._server(name):
-            self._containers.set_restart(name, "no")  # to Docker a kill by the kernel is a crash
+            self._containers.set_restart(name, "no")  # Docker treats a direct SIGKILL as a crash
             self._kill(name)
         self._seal(name)
         return found
@@ -123,7 +124,7 @@ class ContainerFence:
         self._mark(name, fence_marker.reinstated(name, self.word(name)))
 
     def open_for_restored(self, name: str) -> None:
-        """Allow a start as the primary, with other data."""
+        """Allow a start as the primary, on restored data."""
         self._mark(name, fence_marker.RESTORED)
 
     def give_back(self, name: str) -> None:

@@ -60,7 +60,7 @@ def merged(logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | 
     """The log entries of several services by time; with `follow`, new ones are sorted five times a second.
 
     Args:
-        logs: the names of the services, and where their containers are.
+        logs: the `Containers` of each service, by service name.
         follow: whether to wait for new entries.
         since: the time of the oldest entry.
     """

@@ -18,9 +18,6 @@ from haop.runtimes.local import processes
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
-
 # The data directory is renamed last, so that an interrupted move is repeated, and never leaves a fence marker behind.
 _MOVE = """
 mkdir -p "${TO%/*}"
@@ -35,7 +32,7 @@ if [ -r /etc/os-release ]; then . /etc/os-release; fi
 printf '%s\\n' "system=$ID" "release=$VERSION_ID" "python=$(python3 --version 2>/dev/null)" "user=$(id -u)"
 }"""
 _PYTHON = (3, 11)  # compose/patroni/requirements.txt is locked for it
-_WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that have it
+_WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that ship that Python
 
 
 def published(spec: ClusterSpec) -> dict[str, int]:
@@ -173,7 +170,7 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
 
     Args:
         spec: the cluster.
-        containers: of the machine.
+        containers: the containers of the machine.
         built: an image that was built from the nodes' image, to check in its place.
 
     Raises:
@@ -197,7 +194,7 @@ def check_base(spec: ClusterSpec, containers: "Containers") -> None:
     """Refuse an image to which Patroni cannot be added, if the image is on that machine.
 
     Raises:
-        Refused: it is not made from Debian, as Alpine images are not; or see `obstacle`.
+        Refused: the image is not based on Debian (Alpine, for example), or `obstacle` gives a reason.
     """
     image, folder = node_image(spec), f"/usr/lib/postgresql/{spec.postgres}/bin"
     if not (done := containers.run_once(image, ["sh", "-c", f"command -v apt-get && test -d {folder} && {_BASE}"])):
@@ -211,7 +208,7 @@ def check_base(spec: ClusterSpec, containers: "Containers") -> None:
 
 
 def obstacle(printed: str) -> str | None:
-    """Why Patroni would not run in an image of Debian or Ubuntu, from what `_BASE` prints there; None if it would."""
+    """Why Patroni cannot run in a Debian or Ubuntu image, given the output of `_BASE`; None if it can."""
     found = dict(line.partition("=")[::2] for line in printed.splitlines())
     if python := re.fullmatch(r"Python (\d+)\.(\d+).*", found["python"]):
         if (int(python[1]), int(python[2])) < _PYTHON:
@@ -260,7 +257,7 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
                 ("sh", "-euc", _MOVE),
                 say,
                 folders={},
-                beside=name,
+                volumes_from=name,
                 environment={"FROM": str(place), "TO": str(data)},
                 capabilities=("DAC_OVERRIDE", "FOWNER"),
             ):

@@ -1,7 +1,7 @@
 """Runs services as containers of one Compose stack.
 
-`docker compose` creates and removes containers. Everything else uses Docker's API: inspect, start, stop, kill. What a
-node needs to start is in `stack/` and `.haop/secrets/`, so that it also starts without haop.
+`docker compose` creates and removes containers. Everything else uses Docker's API: inspect, start, stop, kill. All
+files that a node needs are in `stack/` and `.haop/secrets/`, so that it also starts without haop.
 """
 
 import os
@@ -101,7 +101,6 @@ class ComposeRuntime(Runtime):
 
     @cached_property
     def data(self) -> ContainerData:
-        """The data in the nodes' volumes."""
         return ContainerData(self.stack)
 
     @property
@@ -153,7 +152,7 @@ class ComposeRuntime(Runtime):
         preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
 
     def check_image(self) -> None:
-        """See `RunsImages`; also refuse a version that the running containers were not created for."""
+        """Also refuses a version that the running containers were not created for."""
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_running(self._spec, self.stack.containers)
 
@@ -174,19 +173,17 @@ class ComposeRuntime(Runtime):
         return self.stack.making.all(services, self._networks.names, step)
 
     def address(self, name: str) -> str | None:
-        """See `Addressable`."""
         found = self.stack.containers.inspect(name)
         networks = found["NetworkSettings"]["Networks"] if found else {}
         return networks.get(self._spec.name, {}).get("IPAddress") or None
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """In the service's container."""
         return scripts.run_script(self.stack.containers, service, *arguments)
 
     def run_apart(
         self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """In a container of its own, with the volumes and secrets of the node."""
+        """Runs in a temporary container, with the node's volumes and secrets."""
         return scripts.run_apart(
             self.stack.containers,
             service,
@@ -206,7 +203,7 @@ class ComposeRuntime(Runtime):
                 self.stack.containers.execute(name, "sh", "/etc/haop/node.sh", "secrets", user="root")
 
     def orphans(self) -> Sequence[str]:
-        """Containers, and volumes of nodes."""
+        """Orphaned containers, and orphaned volumes of nodes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         return sorted(orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names()})
@@ -230,7 +227,7 @@ class ComposeRuntime(Runtime):
         origin, lost = _origin(found)
         word = self.stack.fence.word(name) if is_node(self._spec, name) else ""
         intruder = self.stack.fence.intruder(name) if word else None
-        fenced = bool(word) and fence_marker.keeps_back(word)  # also while its script runs and looks for a primary
+        fenced = bool(word) and fence_marker.keeps_back(word)  # also while its script runs and searches for a primary
         if state["Paused"]:
             return ServiceState(State.PAUSED, fenced, image=image, origin=origin, files_missing=lost, intruder=intruder)
         if state["Running"] and not state["Restarting"]:
@@ -255,7 +252,7 @@ class ComposeRuntime(Runtime):
         )
 
     def _ended(self, name: str, known: ServiceState) -> ServiceState:
-        """The state of a node that does not run, with what its volume says."""
+        """The state of a node that is not running, completed from its volume."""
         data = preflight.find_data(self._spec, self.stack.containers, name, self.stack.data)
         fenced = self.stack.fence.keeps_back(name)
         return replace(
@@ -277,7 +274,7 @@ class ComposeRuntime(Runtime):
         self.stack.containers.start(service.name)
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """PostgreSQL's fast shutdown; a node script that still clones or looks for a primary ends at once."""
+        """PostgreSQL's fast shutdown; a node script that is still cloning or searching for a primary exits at once."""
         found = self.stack.containers.inspect(name)
         if found and found["State"]["Running"]:  # also true while Docker waits to restart it
             self.resume(name)
@@ -296,7 +293,6 @@ class ComposeRuntime(Runtime):
             self.stack.containers.pause(name)
 
     def resume(self, name: str) -> None:
-        """Unfreeze it."""
         if self.state(name).state is State.PAUSED:
             self.stack.containers.unpause(name)
 
@@ -304,11 +300,11 @@ class ComposeRuntime(Runtime):
         return self.stack.containers
 
     def cut(self, name: str, *, clients: bool = True) -> None:
-        """Disconnect it from the replication network and the applications' network."""
+        """Disconnect the node from the replication network and, if `clients`, from the applications' network."""
         self._networks.cut(name, clients=clients)
 
     def reconnect(self, name: str) -> None:
-        """Connect it to both again, with its former names."""
+        """Connect the node to both networks again, with its former aliases."""
         self._networks.reconnect(name)
 
     def logs(
@@ -323,13 +319,12 @@ class ComposeRuntime(Runtime):
             yield from container_logs.newest_first(self.stack.containers, name)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-        """From Docker's events."""
         from haop.docker import exits  # noqa: PLC0415 - see above
 
         return exits.exits(self.stack.containers, self._spec.name, names, until)
 
     def frozen(self, name: str) -> bool:
-        """As `docker pause` does it."""
+        """Detects `docker pause`."""
         return self.stack.containers.is_frozen(name)
 
     def endings(self) -> Sequence[Ending]:
@@ -387,7 +382,7 @@ def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
 def argv(
     container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
-    """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate has."""
+    """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate names."""
     settings = session.interactive(superuser=superuser, public=spec.compatibility.psql_superuser)
     environment = {
         "HAOP_SECRETS": secrets,
@@ -418,16 +413,13 @@ def argv(
     )
 
 
-# Lets containers read haop's own files on a machine with SELinux.
-#
-# The label is the one that the option `z` of a bind mount sets. Compose has no such option for secrets, and a changed
-# mount would recreate the containers of every cluster, also on machines without SELinux.
-
-
 def share(folders: Iterable[Path]) -> None:
-    """Label these folders and their files for all containers; new files inherit the label. No link is followed.
+    """Set the SELinux label that lets all containers read these folders; new files inherit it. No link is followed.
 
     A file without a label, or on a file system that has one label for all (NFS), is left as it is.
+
+    The label is the one that the option `z` of a bind mount sets. Compose has no such option for secrets, and a changed
+    mount would recreate the containers of every cluster, also on machines without SELinux.
     """
     if sys.platform != "linux":
         return

@@ -1,4 +1,4 @@
-"""Runs the script of a service in containers once more, beside the service."""
+"""Runs a service's script on demand: in the service's container, or in a temporary one."""
 
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import suppress
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 _APART = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary container
-# Runs a script, and writes down its process group meanwhile.
+# Runs a script, and keeps its process group ID in a file while it runs.
 _MARKED = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
 
 
 def run_script(containers: "Containers", service: Service, *arguments: str) -> str:
-    """In the service's container, as the servers' user. Docker does not end it with its client, so haop does."""
+    """Run the script in the service's container. `docker exec` outlives its client, so haop kills it on an error."""
     mark, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
     try:
         script = f"/etc/haop/{service.script}"
@@ -40,30 +40,30 @@ def run_apart(
     node: str | None,
     folders: Mapping[str, str],
 ) -> Generator[bytes, None, None]:
-    """In a container of its own, which ends with the generator. See `Runtime.run_apart`.
+    """Implements `Runtime.run_apart` with a temporary container, which is removed when the generator is closed.
 
     Args:
-        containers: of the stack.
-        service: whose script runs.
-        arguments: of the script.
-        say: gets each line of its errors.
+        containers: the stack's containers.
+        service: the service whose script runs.
+        arguments: the script's arguments.
+        say: receives each line of stderr.
         data: the data directory of a node.
-        node: whose data are beside the place for data.
-        folders: with the script and the passwords, to where the container has them.
+        node: put `HAOP_PLACE` next to this node's data directory.
+        folders: the mounts with the script and the passwords, from source to target.
     """
     from haop.docker.helpers import run_apart  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     assert service.image
     assert service.volume
     place = data.with_name(f"{data.name}.{RESTORED}") if node else _APART
-    more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # of the node
+    more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # the node's
     return run_apart(
         containers,
         service.image,
         ("sh", f"/etc/haop/{service.script}", *arguments),
         say,
         environment={**service.environment, **more},
-        beside=node,
+        volumes_from=node,
         folders={**folders, service.volume.target: service.volume.target},
         capabilities=service.capabilities,
     )

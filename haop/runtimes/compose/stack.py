@@ -23,9 +23,6 @@ if TYPE_CHECKING:
 
     from haop.docker.containers import Containers
 
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
-
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 
@@ -60,9 +57,8 @@ class ContainerMaking:
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
         hashes = self._compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if preflight.hash_of(found) != hashes.get(name)]
-        read_once = {
-            name for name in existing if not (is_node(self._spec, name) or services[name].reloads)
-        }  # their secrets
+        # These read their secrets only at startup.
+        read_once = {name for name in existing if not (is_node(self._spec, name) or services[name].reloads)}
         running = [
             name
             for name, found in existing.items()
@@ -163,17 +159,14 @@ class Stack:
 
     @cached_property
     def making(self) -> ContainerMaking:
-        """Creates containers with `docker compose`."""
         return ContainerMaking(self.project, self.containers, self.compose, self.data, CLUSTER)
 
     @cached_property
     def fence(self) -> ContainerFence:
-        """The nodes' fence markers."""
         return ContainerFence(self.containers, self.data, [node.name for node in self.spec.nodes])
 
     @cached_property
     def compose(self) -> Compose:
-        """Runs `docker compose`."""
         return Compose(self.project.stack / "compose.yaml", self.project.root / ENV)
 
     def runs(self, name: str) -> bool:
@@ -186,7 +179,7 @@ class Stack:
 def changed_at(folder: Path) -> datetime | None:
     """The time of the last change of a service's secrets; None if it has none.
 
-    The authority's certificate does not count: a new one has the same key, so the old one stays valid.
+    The CA certificate does not count: a new one has the same key, so the old one stays valid.
     """
     times = [path.stat().st_mtime for path in folder.glob("*") if path.name != "ca.crt"]
     return datetime.fromtimestamp(max(times), UTC) if times else None

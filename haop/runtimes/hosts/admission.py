@@ -1,6 +1,6 @@
-"""Admits this machine and the hosts in `pg_hba.conf` of every node, and keeps the other operators there.
+"""Allows this machine and the hosts in every node's `pg_hba.conf`, and keeps the entries of other operators.
 
-It needs only ssh: an operator whom the servers refuse can still do it.
+This needs only ssh, so it also works for an operator whose connections the servers reject.
 """
 
 import hashlib
@@ -18,16 +18,16 @@ from haop.project import Project
 from haop.runtimes.hosts.stack import FILES, PATRONI, HostStack, on_each, packed
 from haop.system.waiting import wait_until
 
-_RELOAD_SECONDS = 15.0  # two of Patroni's loops, and some
+_RELOAD_SECONDS = 15.0  # two of Patroni's loops, plus a margin
 
 
 def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> Admitted:
-    """What the nodes admit, with the present addresses of this machine and of the hosts that answer.
+    """The addresses that the nodes should allow, with the current ones of this machine and of the reachable hosts.
 
     Args:
-        project: of the cluster.
-        stacks: its hosts.
-        guests: networks of this machine's containers, to admit with it until its next `haop up`.
+        project: the cluster's project.
+        stacks: the cluster's hosts.
+        guests: networks of this machine's containers, allowed until its next `haop up`.
 
     Raises:
         HostSilent: no host answers.
@@ -35,7 +35,7 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
     lists, own, seen = list[Admitted](), {*guests}, dict[str, set[str]]()
 
     def ask(stack: HostStack) -> None:
-        _ = stack.containers.client  # a silent host is not asked again
+        _ = stack.containers.client  # fails early, so that an unreachable host is not queried again
         lists.extend(map(stack.admitted, _created(project, stack)))
         operator, seen[f"{admission.HOST}{stack.host.address}"] = stack.sources
         own.update(operator)
@@ -45,7 +45,7 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
 
 
 def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
-    """Write that to the nodes whose hosts answer, and have those that run read it. Arguments as for `wanted`."""
+    """Write the result of `wanted` to the nodes on reachable hosts, and reload the running nodes."""
     places, admitted = project.spec.hosts, admission.current(wanted(project, stacks, guests), _mark(project))
 
     def write(stack: HostStack) -> None:
@@ -81,7 +81,7 @@ def _created(project: Project, stack: HostStack) -> list[str]:
 
 
 def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str]) -> None:
-    """By a signal: a firewall may keep this machine from Patroni's port. A node that is not running reads it later."""
+    """Reload by SIGHUP: a firewall may block Patroni's port. A stopped node reads its settings at its next start."""
     found, path = stack.containers.inspect(node), PurePosixPath(layout(project.spec.postgres).data) / "pg_hba.conf"
     if not found or found["State"]["Status"] != "running":
         return
@@ -90,6 +90,6 @@ def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str])
         rules = stack.containers.files.read(node, path)
         return rules is None or all(line.encode() in rules for line in lines)
 
-    with suppress(HaopError):  # it has just ended, or waits for etcd
+    with suppress(HaopError):  # the container has just exited, or Patroni waits for etcd
         stack.containers.execute(node, "sh", "-c", "kill -HUP 1")
         wait_until(is_written, deadline=_RELOAD_SECONDS, pause=0.2, waiting_for=f"{node} to read its settings")

@@ -1,4 +1,4 @@
-"""The hosts on which a cluster was deployed, and the containers and volumes that `haop.toml` no longer puts there."""
+"""The hosts on which a cluster was deployed, and the orphans: services that `haop.toml` no longer puts there."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,33 +19,30 @@ _FILE = "hosts.json"
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """What `.haop/hosts.json` holds."""
+    """The content of `.haop/hosts.json`."""
 
     hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
-    has_database: bool = False  # it has had a primary since the last `haop down --volumes`
+    has_database: bool = False  # the cluster has had a primary since the last `haop down --volumes`
 
     def to_json(self) -> str:
-        """As it is stored."""
         return json.dumps(asdict(self))
 
     def with_hosts(self, hosts: Iterable[HostSpec]) -> "Deployment":
-        """With these hosts, too. They replace entries with the same Docker engine."""
+        """A copy with these hosts added. They replace entries with the same Docker engine."""
         return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
 
     def without(self, hosts: Iterable[HostSpec]) -> "Deployment":
-        """Without these hosts."""
         gone = set(hosts)
         return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
 
 
 def parse(text: str) -> Deployment:
-    """From its stored form."""
     document = json.loads(text)
     return Deployment(tuple(HostSpec(**host) for host in document["hosts"]), document["has_database"])
 
 
 def read(project: Project) -> Deployment:
-    """What this folder knows. Without the file, its events tell whether a release has started the cluster."""
+    """The recorded deployment. Without the file, the audit trail shows whether a release has started the cluster."""
     try:
         return parse((project.state / _FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -54,13 +51,13 @@ def read(project: Project) -> Deployment:
 
 
 def write(project: Project, deployment: Deployment) -> None:
-    """Replace what this folder knows."""
+    """Record the deployment, if it has changed."""
     if deployment != read(project):
         state_file.replace(project.state / _FILE, deployment.to_json())
 
 
 class Stray(NamedTuple):
-    """A service, and the host that has it."""
+    """An orphaned service and its host."""
 
     stack: HostStack
     service: str
@@ -68,13 +65,12 @@ class Stray(NamedTuple):
 
     @property
     def is_running(self) -> bool:
-        """Whether its container is running."""
         found = self.stack.containers.inspect(self.service)
         return bool(found and found["State"]["Running"])
 
 
 class Strays:
-    """Finds the strays of one cluster."""
+    """Finds the orphans of one cluster, on current and former hosts."""
 
     def __init__(self, project: Project, identity: str, stacks: Mapping[str, HostStack]) -> None:
         self._project = project
@@ -83,7 +79,7 @@ class Strays:
         self._former: dict[HostSpec, HostStack] = {}
 
     def find(self) -> Sequence[Stray]:
-        """Those on the hosts that answer."""
+        """The orphans on the reachable hosts."""
         found: list[Stray] = []
         on_each(self._stacks, lambda stack: found.extend(self._on(stack)))
         for stack in self._other_machines():
@@ -92,7 +88,7 @@ class Strays:
         return found
 
     def record_hosts(self) -> None:
-        """Add the hosts of `haop.toml` to the deployment, and drop each former one that has nothing of its own."""
+        """Add the hosts of `haop.toml` to the deployment, and drop former hosts that have no volumes of their own."""
         known = read(self._project)
         others = self._other_machines()
         gone = [
@@ -122,7 +118,7 @@ class Strays:
     def _other_machines(self) -> Sequence[HostStack]:
         """The former hosts that answer and have volumes, except a host of `haop.toml` under its former address.
 
-        Engines of cloned machines have the same ID; only the time at which a volume was created tells them apart.
+        Engines of cloned machines have the same ID; only the creation time of a volume distinguishes them.
         """
         if not (former := self._former_stacks()):
             return ()

@@ -1,4 +1,4 @@
-"""Cuts a host off, or ends services on it, for a drill. Both end by themselves on that host."""
+"""Fault injection for drills: partitions a host, or kills its services. The host clears each fault after a timeout."""
 
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -9,13 +9,13 @@ from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.stack import HostStack, on_each
 
 FAULT = "drill"  # the name of the helper among the services of its host
-SECONDS = 60  # until it ends without haop: longer than any election
+SECONDS = 60  # until the host clears the fault without haop: longer than any election
 EVERYBODY = ("0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1")
 _PROGRAM = ("/opt/patroni/bin/python", "/opt/haop/fault.py")
 
 
 def obstacle(stack: HostStack) -> str | None:
-    """Why this host cannot be cut off from here; None if it can."""
+    """Why this host cannot be partitioned from this machine; None if it can."""
     if ssh.ssh_port(stack.host) is None:
         return f"{stack.host.name} is this machine: its clients here would not notice; run the drill on another one"
     return None
@@ -24,18 +24,18 @@ def obstacle(stack: HostStack) -> str | None:
 def begin(
     stack: HostStack, node: str, *, cut: Sequence[str] = (), sends: bool = False, kill: Sequence[str] | None = ()
 ) -> None:
-    """Break something there.
+    """Inject a fault on a host.
 
     Args:
-        stack: of the host.
-        node: one of its nodes, whose image has what is needed.
-        cut: hosts and networks from which it is cut off, except for ssh.
-        sends: whether what it sends still arrives there.
+        stack: the host.
+        node: a node of that host; its image has the helper program.
+        cut: hosts and networks to block, except for ssh.
+        sends: whether outbound packets still pass.
         kill: services to kill; None: all.
 
     Raises:
-        Refused: its network is to be cut, and the host is this machine.
-        HaopError: the host does not have the node's container, or refuses.
+        Refused: a partition was requested, and the host is this machine.
+        HaopError: the host does not have the node's container, or Docker refuses.
     """
     from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
@@ -63,24 +63,24 @@ def begin(
 
 
 def end(stack: HostStack) -> None:
-    """Connect the host again, and start what was killed."""
+    """Clear the partition, and start the killed services."""
     from haop.docker import helpers  # noqa: PLC0415 - see above
 
     helpers.end(stack.containers, FAULT)
 
 
 def in_force(stack: HostStack) -> bool:
-    """Whether a drill has broken something there."""
+    """Whether a drill's fault is active on the host."""
     found = stack.containers.inspect(FAULT)
     return bool(found and found["State"]["Running"])
 
 
 @dataclass(frozen=True, slots=True)
 class HostFaults:
-    """See `Machines`."""
+    """Implements `Machines`, and network partitions. Each fault expires after a minute."""
 
     _stacks: Mapping[str, HostStack]
-    _stack: Callable[[str], HostStack]  # of a service
+    _stack: Callable[[str], HostStack]  # the host of a service
     _nodes_of: Callable[[HostStack], Sequence[str]]
 
     @property
@@ -90,29 +90,27 @@ class HostFaults:
         return next(filter(None, map(obstacle, self._stacks.values())), None)
 
     def power_off(self, name: str) -> None:
-        """Cut its host off, and kill the cluster's containers there. Ends by itself after a minute."""
+        """Partition the service's host, and kill the cluster's containers there."""
         begin(self._stack(name), name, cut=EVERYBODY, kill=None)
 
     def drop_inbound(self, name: str) -> None:
-        """Cut its host off from the other hosts, in one direction. Ends by itself after a minute."""
         begin(self._stack(name), name, cut=self._peers(name), sends=True)
 
     def interrupt(self, names: Sequence[str]) -> None:
-        """See `Machines`. On each host a helper with the image of one of its nodes starts them again."""
+        """On each host, a helper with the image of one of its nodes restarts the services."""
         for stack in self._stacks.values():
             if here := [name for name in names if self._stack(name) is stack]:
                 begin(stack, self._nodes_of(stack)[0], kill=here)
 
     def clear_faults(self) -> None:
-        """End every fault of a drill, on the hosts that answer; it ends by itself on the others."""
+        """Clear every fault on the reachable hosts; on the others it expires."""
         on_each(self._stacks, end)
 
     def cut(self, name: str, *, clients: bool = True) -> None:
-        """Cut its host off from everybody, or only from the other hosts. Ends by itself after a minute."""
+        """Partition the service's host from all addresses or, without `clients`, only from the other hosts."""
         begin(self._stack(name), name, cut=EVERYBODY if clients else self._peers(name))
 
     def reconnect(self, name: str) -> None:
-        """End that now, if it is in force."""
         end(self._stack(name))
 
     def _peers(self, name: str) -> Sequence[str]:

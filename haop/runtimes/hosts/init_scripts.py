@@ -1,4 +1,4 @@
-"""Brings the folder `[compose] init_scripts` to the nodes of a new cluster, and reads why one of them has failed."""
+"""Copies the folder `[compose] init_scripts` to the nodes of a new cluster, and reads why a script has failed."""
 
 import tarfile
 import tempfile
@@ -20,7 +20,7 @@ _POSTGRES = 999
 
 
 def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
-    """Unless a node has data: give each node the scripts, and let one whose scripts have failed try again.
+    """Unless a node has data: upload the scripts to each node, and let nodes whose scripts failed retry.
 
     Raises:
         Refused: the folder cannot be read.
@@ -46,7 +46,7 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
 
 
 def failure(project: Project, containers: "Containers", node: str) -> str | None:
-    """Why a node could not make a new cluster; None if it has not failed, or has data."""
+    """Why a node could not initialise a new cluster; None if it has not failed, or has data."""
     if not containers.inspect(node) or not containers.files.size(node, FAILURE) or _has_data(project, containers, node):
         return None
     return (containers.files.read(node, FAILURE) or b"").decode(errors="replace").strip()
@@ -57,7 +57,7 @@ def _has_data(project: Project, containers: "Containers", node: str) -> bool:
 
 
 def _upload(folder: Path, containers: "Containers", node: str) -> None:
-    """Into the container's own file system, in place of the image's scripts. Links are not followed, as in a mount."""
+    """Replace the image's scripts in the container's own file system. As in a mount, links are not followed."""
 
     def owned(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.uid, entry.gid, entry.uname, entry.gname = _POSTGRES, _POSTGRES, "", ""

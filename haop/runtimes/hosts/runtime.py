@@ -39,7 +39,7 @@ class HostsRuntime(Runtime):
         self._spec = project.spec
         self._places = self._spec.hosts
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.machines}
-        self._found: dict[str, HostStack] = {}  # what `orphans` has found, and where
+        self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
         self.strays = Strays(project, identity, self._stacks)
 
     @property
@@ -54,11 +54,11 @@ class HostsRuntime(Runtime):
 
     @property
     def networks(self) -> Sequence[str]:
-        """Those of `haop.toml`; `admit` adds the operators on the hosts."""
+        """The networks from `haop.toml`; `admit` adds the operators' addresses on the hosts."""
         return admission.named(self._places)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
-        """The address of its host, with its own port."""
+        """The address of the node's host, and the node's port."""
         return Endpoint(self._stack(name).host.address, self._spec.node(name).port)
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
@@ -71,7 +71,7 @@ class HostsRuntime(Runtime):
         """Nothing: `create` writes the files, once the containers exist."""
 
     def check(self, settings: str) -> None:
-        """Refuse an unusable Compose, names that another cluster has, and bad settings. Silent hosts are left out."""
+        """Refuse an unusable Compose, names that another cluster has, and bad settings. Skips unreachable hosts."""
         from haop.docker.compose import check_version  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
         from haop.runtimes.compose.preflight import check_settings  # noqa: PLC0415 - see above
 
@@ -90,7 +90,7 @@ class HostsRuntime(Runtime):
         shared_files.settle(self._project, self._shared())
 
     def check_image(self) -> None:
-        """See `RunsImages`. Silent hosts are left out."""
+        """Skips unreachable hosts."""
         stacks = {name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}
         on_each(stacks, lambda stack: preflight.check_image(self._spec, stack.containers))
 
@@ -129,11 +129,11 @@ class HostsRuntime(Runtime):
         return outdated
 
     def admit(self, guests: Sequence[str] = ()) -> None:
-        """Have the nodes admit this machine, and these networks of its containers."""
+        """Allow this machine, and these networks of its containers, in the nodes' `pg_hba.conf`."""
         host_admission.converge(self._project, self._stacks, guests)
 
     def admitted(self) -> admission.Admitted:
-        """The addresses that the nodes admit, with the present one of this machine."""
+        """The addresses that the nodes allow, with the current one of this machine."""
         return host_admission.wanted(self._project, self._stacks)
 
     def write_files(self, service: Service) -> None:
@@ -145,13 +145,12 @@ class HostsRuntime(Runtime):
         self._stack(name).amend(name, file, change)
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """In the service's container."""
         return scripts.run_script(self._stack(service.name).containers, service, *arguments)
 
     def run_apart(
         self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """On the host of the service, which has to be that of the node."""
+        """Runs on the service's host, which must also be the node's host."""
         stack = self._stack(service.name)
         if node and self._stack(node) is not stack:
             hint = f"choose a host with a node: {service.name}.host in haop.toml; and copy the folder there"
@@ -169,14 +168,14 @@ class HostsRuntime(Runtime):
         )
 
     def refresh(self, names: Sequence[str]) -> None:
-        """Nothing: services read their files when the engine tells them to."""
+        """Nothing: the engine reloads the services."""
 
     def orphans(self) -> Sequence[str]:
-        """Containers and volumes on the hosts that answer. A node that a host has had before is `NODE@ADDRESS`."""
+        """Orphans with data on the reachable hosts. A node's leftover on its former host is named `NODE@ADDRESS`."""
         return sorted(self.name_of(stray) for stray in self.strays.find() if stray.has_data)
 
     def name_of(self, stray: Stray) -> str:
-        """The name under which `state`, `stop` and `remove` take it."""
+        """The name by which `state`, `stop` and `remove` address an orphan."""
         named = {*self._spec.sidecars, *(node.name for node in self._spec.nodes)}
         is_taken = (
             not stray.has_data or stray.service in named or self._found.get(stray.service) not in {None, stray.stack}
@@ -196,14 +195,14 @@ class HostsRuntime(Runtime):
             orphans.remove(stack.containers, self._spec.name, volume)
 
     def state(self, name: str) -> ServiceState:
-        """From its host's engine. `unknown` if the host does not answer, with the reason."""
+        """The state from the host's Docker; `unknown`, with the reason, if the host does not answer."""
         stack, name = self._stack(name), _service(name)
         containers = stack.containers
         try:
             found = containers.inspect(name)
             if found is None:
                 return ServiceState(State.STOPPED if containers.volume_exists(name) else State.ABSENT)
-            # Each host builds the image itself: its name tells from what, its digest only when.
+            # Each host builds the image itself: the name identifies its sources, the digest only the build.
             state, image = found["State"], str(found["Config"]["Image"])
             is_cut = len(self._stacks) > 1 and faults.in_force(stack)
             reason = logs.exit_reason(state)
@@ -246,12 +245,10 @@ class HostsRuntime(Runtime):
             self._stack(name).containers.kill(name)
 
     def pause(self, name: str) -> None:
-        """Freeze the container."""
         if self.state(name).state is State.RUNNING:
             self._stack(name).containers.pause(name)
 
     def resume(self, name: str) -> None:
-        """Unfreeze it."""
         if self.state(name).state is State.PAUSED:
             self._stack(name).containers.unpause(_service(name))
 
@@ -267,11 +264,11 @@ class HostsRuntime(Runtime):
             yield from logs.merged(present, follow=follow, since=since)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-        """Not yet: no guard runs over several hosts."""
+        """Unsupported: no guard runs over several hosts."""
         raise HaopError("exits over several hosts are not observed", hint="haop status")
 
     def frozen(self, name: str) -> bool:
-        """False: its kernel is another one."""
+        """False: the node runs on another machine's kernel."""
         return False
 
     def endings(self) -> Sequence[Ending]:
@@ -301,14 +298,14 @@ class HostsRuntime(Runtime):
             raise Degraded(f"{', '.join(silent)} did not answer: {what}", hint="run it again once it answers")
 
     def _exists(self, name: str) -> bool:
-        """Whether the service has a container, as far as its host answers."""
+        """Whether the service has a container; False if its host does not answer."""
         with suppress(HostSilent):
             return self._stack(name).containers.inspect(name) is not None
         return False
 
     @contextmanager
     def lend(self, place: Endpoint) -> Iterator[Endpoint]:
-        """Through ssh: on each host the same port of loopback leads to that server."""
+        """Uses `ssh -R`: on each host, the same port on loopback leads to the server."""
         taken = [node.name for node in self._spec.nodes if node.port == place.port]
         if taken and any(host.bound == EVERY for host in self._places.machines):
             hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
@@ -323,7 +320,7 @@ class HostsRuntime(Runtime):
         return shared_files.is_behind(self._project, self._shared())
 
     def _shared(self) -> shared_files.Shared | None:
-        """The newest `.env` and authority that the hosts have."""
+        """The newest `.env` and certificate authority that the hosts have."""
         found: list[shared_files.Shared] = []
 
         def fetch(stack: HostStack) -> None:
@@ -333,7 +330,6 @@ class HostsRuntime(Runtime):
         return max(found, key=lambda each: each.version, default=None)
 
     def containers(self, name: str) -> "Containers":
-        """Those of the host of that service."""
         return self._stack(name).containers
 
     def cut(self, name: str, *, clients: bool = True) -> None:
@@ -347,7 +343,7 @@ class HostsRuntime(Runtime):
         return faults.HostFaults(self._stacks, self._stack, self._nodes_of)
 
     def _stack(self, name: str) -> HostStack:
-        """Where a service is, also one that haop.toml no longer names."""
+        """The host of a service, also of one that haop.toml no longer names."""
         return self._found.get(name) or self._stacks[self._spec.host_of(name)]
 
     def _nodes_of(self, stack: HostStack) -> Sequence[str]:
@@ -361,5 +357,5 @@ class HostsRuntime(Runtime):
 
 
 def _service(name: str) -> str:
-    """The service of a name that `name_of` has given."""
+    """The service part of a name from `name_of`."""
     return name.partition("@")[0]

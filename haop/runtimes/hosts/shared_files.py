@@ -1,7 +1,7 @@
-"""What an operator on another machine needs and git does not hold: `.env`, and the cluster's authority.
+"""The files that operators share through the hosts, and not through git: `.env` and the certificate authority.
 
-It lies beside each node, where only root can read it. Root of a host can read every password of the cluster anyway. A
-version tells what an operator has changed from what a host has missed.
+A copy is stored with each node, readable only by root, who can read every password of the cluster anyway. A version
+number distinguishes an operator's change from an update that a host has missed.
 """
 
 import json
@@ -18,7 +18,7 @@ BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
 TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"
 _NAMES = (ENV, f"{STATE}/tls/ca.crt", f"{STATE}/tls/ca.key")
 _DOCUMENT = "operator.json"
-_KNOWN = "shared.json"  # what this folder has written or read last
+_KNOWN = "shared.json"  # the version that this project folder last wrote or read
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Shared:
 
 
 def fetch(stack: HostStack, node: str) -> Shared | None:
-    """What lies beside a node; None if it has no container yet.
+    """The copy that is stored with a node; None if the node has no container yet.
 
     Raises:
         HaopError: the host does not answer.
@@ -40,10 +40,10 @@ def fetch(stack: HostStack, node: str) -> Shared | None:
 
 
 def write(project: Project, shared: Shared) -> None:
-    """Write them into the project, readable by their owner alone; `.env` last, for whoever runs this again.
+    """Write the files into the project with mode 0600; `.env` last, so that an interrupted run can be repeated.
 
     Raises:
-        Refused: one of them exists, with another content.
+        Refused: one of the files exists, with other content.
     """
     paths = {project.root / name: content for name, content in shared.files.items()}
     if other := next((path for path, text in paths.items() if path.exists() and path.read_text() != text), None):
@@ -57,11 +57,11 @@ def settle(project: Project, newest: Shared | None) -> None:
     """Decide which version this folder's files are, before they are written to the hosts.
 
     Args:
-        project: with its files.
-        newest: what the hosts have.
+        project: the project with the local files.
+        newest: the newest copy on the hosts.
 
     Raises:
-        Refused: an operator has changed them on another machine, and this folder would undo that.
+        Refused: an operator has changed the files on another machine, and this folder would undo that.
     """
     own, known = _own(project), _known(project)
     if newest and newest.files == own:
@@ -82,7 +82,7 @@ def is_behind(project: Project, newest: Shared | None) -> bool:
 
 
 def share(stack: HostStack, project: Project, node: str) -> None:
-    """Write them beside a node, unless they are there."""
+    """Store the files with a node, unless its copy is current."""
     shared = _known(project) or Shared(1, _own(project))
     if fetch(stack, node) != shared:
         stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))

@@ -31,7 +31,7 @@ _OPTIONS = (
 _KEPT = ("HOME", "SSH_AUTH_SOCK", "DOCKER_CONFIG")
 
 _ANY_PORT = 9  # nothing is sent
-# A connection of its own: a shared one may have begun at a former address.
+# A separate connection: a multiplexed one may have been opened from a former address.
 _SOURCE_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ControlPath=none")
 # Prints the client's address, then the route to each argument.
 _ASK = (
@@ -52,7 +52,7 @@ def engine(host: HostSpec) -> str:
     place = _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
     forwarded = place.with_suffix(".docker")
     with place.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may begin at once
+        fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may start at once
         if not _listens(forwarded):
             _forward(host, place, f"{forwarded}:{host.socket}")
             if _hangs_up(forwarded):
@@ -61,10 +61,10 @@ def engine(host: HostSpec) -> str:
 
 
 def of_context(name: str) -> str:
-    """The address of the engine that a context of the `docker` command names.
+    """The engine address of a Docker context.
 
     Raises:
-        Refused: there is none, or it is reached in a way that haop does not use.
+        Refused: there is no such context, or it uses neither ssh nor a Unix socket.
     """
     argv = ("docker", "context", "inspect", name, "--format", "{{.Endpoints.docker.Host}}")
     try:
@@ -81,7 +81,7 @@ def of_context(name: str) -> str:
 def lent(host: HostSpec, place: Endpoint) -> Iterator[None]:
     """Let the host reach a server of this machine, on the same port of its own loopback, while the context is open.
 
-    A connection that breaks is made again.
+    A broken connection is reopened.
 
     Raises:
         CommandFailed: ssh cannot connect, or the port is taken there; with its message.
@@ -97,7 +97,7 @@ def lent(host: HostSpec, place: Endpoint) -> Iterator[None]:
 
 
 def ssh_port(host: HostSpec) -> int | None:
-    """The port of its sshd, as ssh's configuration has it; None if haop reaches it without ssh."""
+    """The port of the host's sshd, from ssh's configuration; None if haop reaches the host without ssh."""
     if not host.docker.startswith("ssh:"):
         return None
     settings = run(("ssh", "-G", *_target(host)), environment=_environment()).stdout
@@ -105,12 +105,12 @@ def ssh_port(host: HostSpec) -> int | None:
 
 
 def _forward(host: HostSpec, place: Path, sockets: str) -> None:
-    """Have ssh forward the socket; it goes on in the background."""
+    """Forward the socket; ssh keeps running in the background."""
     log, control = place.with_suffix(".log"), place.with_suffix(".control")
-    if control.exists():  # an ssh that no longer forwards would only take note of the request
+    if control.exists():  # a control master that no longer forwards would accept the request without effect
         _close(host, control)
     options = [word for option in (*_OPTIONS, f"ControlPath={control}") for word in ("-o", option)]
-    # The process in the background keeps the output open: it goes to a file, and nobody waits for its end.
+    # The background process keeps its output open. Redirect it to a file, so that haop does not wait for EOF.
     argv = ("sh", "-c", 'exec "$@" >"$0" 2>&1', str(log), "ssh", *options, "-L", sockets, *_target(host), "true")
     try:
         run(argv, environment=_environment(), timeout=_SECONDS)
@@ -144,7 +144,7 @@ def _hangs_up(path: Path) -> bool:
 def _not_forwarded(host: HostSpec, control: Path) -> HostSilent:
     """Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
 
-    Closes the connection, because only a new one gets changed rights.
+    Closes the connection, because changed permissions apply only to a new one.
     """
     ask = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
     argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), ask)
@@ -165,7 +165,7 @@ def _not_forwarded(host: HostSpec, control: Path) -> HostSilent:
 
 
 def _target(host: HostSpec) -> tuple[str, ...]:
-    """Whom ssh is to reach, as its arguments."""
+    """The destination arguments of ssh."""
     url = urlsplit(host.docker)
     name = url.netloc.partition(":")[0]  # not `hostname`, which is in lower case: an alias may have capitals
     return (*(("-p", str(url.port)) if url.port else ()), "--", name)
@@ -187,7 +187,7 @@ def _listens(path: Path) -> bool:
 
 
 def _folder() -> Path:
-    """Where the sockets are: a folder that only this user can enter, with a short path.
+    """The folder for the sockets: only this user can enter it, and its path is short.
 
     Raises:
         HaopError: it belongs to another user.
@@ -212,7 +212,7 @@ def resolved(address: str) -> set[str]:
 
 
 def routed(addresses: Iterable[str]) -> set[str]:
-    """The addresses with which this machine sends to those; NAT may change them on the way."""
+    """This machine's source addresses for these destinations; NAT may change them on the way."""
     found = set()
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -225,8 +225,8 @@ def routed(addresses: Iterable[str]) -> set[str]:
 def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
     """The addresses of this machine as the host sees them, and those from which the host connects to its peers.
 
-    Only its sshd knows what NAT makes of this machine's address. If ssh takes another way, the routes here decide;
-    if it fails, there is none.
+    Only the host's sshd knows this machine's address after NAT. If ssh takes another route (a proxy or jump host), the
+    local routing table decides; if a direct ssh connection fails, no address of this machine is returned.
     """
     own = resolved(host.address)
     if not host.docker.startswith("ssh:"):
@@ -243,7 +243,7 @@ def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
 
 
 def is_direct(settings: str, addresses: set[str]) -> bool:
-    """Whether ssh, with what `ssh -G` prints, takes the same way as a connection to one of these addresses."""
+    """Whether ssh connects directly to one of these addresses, according to the output of `ssh -G`."""
     values = dict(line.partition(" ")[::2] for line in settings.splitlines())
     return not {"proxyjump", "proxycommand"} & values.keys() and bool(resolved(values["hostname"]) & addresses)
 

@@ -34,13 +34,7 @@ _DIGEST = "digest"
 _BESIDE = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
 _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
 
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
-
 RECORD = PurePosixPath("/etc/haop/etcd-version")
-
-if TYPE_CHECKING:
-    from haop.docker.containers import Containers
 
 
 class HostStack:
@@ -56,7 +50,6 @@ class HostStack:
 
     @cached_property
     def containers(self) -> "Containers":
-        """Its containers, through Docker's API."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         return Containers(self._project.spec.name, self._identity, connect=self._connect)
@@ -70,11 +63,11 @@ class HostStack:
 
     @cached_property
     def sources(self) -> tuple[set[str], set[str]]:
-        """See `sources.seen_by`."""
+        """The source addresses of this machine and of the host; see `ssh.seen_by`."""
         return ssh.seen_by(self.host, [host.address for host in self._places.machines if host != self.host])
 
     def _connect(self) -> Any:
-        """A Docker client, unless that was in vain a moment ago: a dead host costs its deadline only once."""
+        """A Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
         from haop.docker.engine import connect  # noqa: PLC0415 - see above
 
         if self._silent and SYSTEM_CLOCK.monotonic() - self._silent_at < _REMEMBERED_SECONDS:
@@ -89,7 +82,7 @@ class HostStack:
         raise self._silent
 
     def forget(self, error: HostSilent) -> HostSilent:
-        """Connect again next time: the host was there, and is silent now. Returns the reason, with the host's name."""
+        """Drop the client of a host that has stopped answering. Returns the error, with the host's name."""
         if error is not self._silent:
             self.__dict__.pop("containers", None)
             self._silent = HostSilent(f"{self.host.name} does not answer any more", hint=error.hint)
@@ -125,12 +118,12 @@ class HostStack:
             require_usable(self.containers, self.host.name, device, image)
 
     def check_etcd(self) -> None:
-        """Refuse to downgrade its member of etcd."""
+        """Refuse to downgrade the host's etcd member."""
         member = f"{VOTER}{self.host.name}"
         require_not_older(member, known(self.containers, member), self._places.etcd_version)
 
     def remember_etcd(self) -> None:
-        """Write the version of its member of etcd into that member's volume, which outlives the container."""
+        """Record the version of the host's etcd member in the member's volume, which outlives the container."""
         member, record = f"{VOTER}{self.host.name}", RECORD
         if (had := known(self.containers, member)) and self.containers.files.read(member, record) != had.encode():
             self.containers.files.put(member, record.parent, packed({record.name: had}, 0))
@@ -152,7 +145,7 @@ class HostStack:
         return running
 
     def admitted(self, node: str) -> admission.Admitted:
-        """The addresses that a node admits beside those of `haop.toml`. It has a container."""
+        """The addresses that a node allows in addition to those of `haop.toml`. The node must have a container."""
         return admission.parsed(self.containers.files.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:
@@ -184,7 +177,7 @@ def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]
     """Act on all hosts at once. Returns those that do not answer, with the reason.
 
     Raises:
-        HaopError: it failed on a host; or none of them answers.
+        HaopError: the action failed on a host, or no host answers.
     """
 
     def attempt(stack: HostStack) -> HostSilent | None:
@@ -210,7 +203,7 @@ def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
             entry, content = tarfile.TarInfo(name), text.encode()
             entry.size, entry.mode, entry.uid, entry.gid = len(content), mode, owner, owner
             entry.mode |= 0o100 if name.endswith(".sh") else 0
-            entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server sees from it that it has to read the file again
+            entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server reloads a file whose mtime has changed
             archive.addfile(entry, io.BytesIO(content))
     return packed.getvalue()
 
@@ -230,7 +223,7 @@ def newest(texts: Iterable[str]) -> str | None:
 
 
 def known(containers: "Containers", member: str) -> str | None:
-    """The highest version that a member has had; None if it has no container, without which its volume is closed."""
+    """The highest version that an etcd member has run; None without a container: its volume is then unreadable."""
     if not (found := containers.inspect(member)):
         return None
     return newest([found["Config"]["Image"], (containers.files.read(member, RECORD) or b"").decode()])
@@ -250,7 +243,7 @@ def require_not_older(member: str, had: str | None, wanted: str) -> None:
 
 
 def require_usable(containers: "Containers", host: str, device: str, image: str) -> None:
-    """Refuse a device with which a node would not start, or which it could not use.
+    """Refuse a watchdog device that is missing, or that the node could not write to.
 
     Raises:
         Refused: with the commands for that host.

@@ -114,7 +114,7 @@ class LocalFolders:
 
     def prepare(self, service: Service) -> Path:
         """Create the folders and secrets of a service; returns its folder."""
-        home, built = self.home / service.name, service.files if service.build is None else {}  # an image's are none
+        home, built = self.home / service.name, service.files if service.build is None else {}  # not an image's files
         files = {name: path.read_text() for name, path in built.items()}
         if not os.path.lexists(self.home):
             # Renamed into place only after the change of owner: others access it as the servers' user.
@@ -136,10 +136,10 @@ class LocalFolders:
         return home
 
     def give(self, folder: Path) -> None:
-        """Let the servers' user write into an empty folder that `haop.toml` names.
+        """Give the servers' user ownership of an empty folder that `haop.toml` names.
 
         Raises:
-            Refused: it does not exist: a disk may not be mounted there now. Or it has files of another user.
+            Refused: the folder does not exist (its disk may not be mounted), or has files of another user.
         """
         if not folder.is_dir():
             raise Refused(f"the folder {folder} does not exist", hint="mount its disk, or create it")
@@ -259,15 +259,12 @@ class LocalData:
         return self._folders.run_as
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
-        """Read from the data directory."""
         return self._folders.read(name, path)
 
     def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """Read from the data directory."""
         return self._folders.pieces(name, path, offset)
 
     def holds(self, name: str, path: PurePosixPath) -> bool:
-        """Whether the data directory has the file."""
         return self._folders.holds(name, path)
 
     def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
@@ -278,11 +275,9 @@ class LocalData:
         """Nothing to do: `lend` copies nothing."""
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        """Copy the WAL that was kept beside the data directory."""
         return kept_wal.collect(self._folders.beside(name, kept_wal.FOLDER), into, self._run_as)
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
-        """Remove kept WAL."""
         with self._run_as.files():
             kept_wal.discard(self._folders.beside(name, kept_wal.FOLDER), kept)
 
@@ -294,7 +289,7 @@ class LocalData:
         """Remove the lock file of a server that has died, after killing its remaining children.
 
         PostgreSQL tests the old process with signal 0, and a zombie still responds. If process 1 of the system does not
-        collect zombies, that never ends.
+        reap zombies, the test succeeds forever.
         """
         self.end_all(name)
         release(self._folders.data(name), self._run_as)  # a clone may replace this directory
@@ -341,19 +336,15 @@ class LocalData:
         self._folders.mark(name, fence_marker.RESTORED)
 
     def replacing(self, name: str) -> bool:
-        """According to its marker."""
         return self._folders.word(name) == fence_marker.RESTORED
 
     def rejoining(self, name: str) -> bool:
-        """According to its marker."""
         return self.process(name) is not None and fence_marker.is_on_its_way(self._folders.word(name))
 
     def rebuilding(self, name: str) -> bool:
-        """According to its marker."""
         return fence_marker.is_rebuild(self._folders.word(name))
 
     def give_back(self, name: str) -> None:
-        """Restore the marker from before a rebuild, unless the clone has already replaced the data."""
         self._folders.give_back(name)
 
     def intruder(self, name: str) -> str | None:
@@ -372,7 +363,7 @@ class LocalData:
 
 
 def release(data: Path, owner: RunAs) -> None:
-    """Remove the segment that killed servers of a data directory have left; nothing if a process still uses it.
+    """Remove the System V shared memory segment of a data directory's killed servers, unless a process still uses it.
 
     PostgreSQL does this only when it starts again in the same directory. For a directory that is deleted or replaced
     the segment would stay until the machine restarts, and a machine has 4096 of them (SHMMNI).

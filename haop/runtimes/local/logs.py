@@ -42,14 +42,14 @@ def newest_first(home: Path, name: str, owner: RunAs) -> Iterator[LogLine]:
 
 
 def end_last_line(descriptor: int) -> None:
-    """End a line that SIGKILL has truncated, so that the next entry starts on a new line."""
+    """Terminate a line that SIGKILL has truncated, so that the next entry starts on a new line."""
     size = os.fstat(descriptor).st_size
     if size and os.pread(descriptor, 1, size - 1) != b"\n":
         os.write(descriptor, b"\n")
 
 
 def is_complete(home: Path, name: str, owner: RunAs) -> bool:
-    """Whether no process of a node's server can write any more: the reader of its pipe has then ended."""
+    """Whether no process of a node's server can write any more: the reader of its pipe has then exited."""
     try:
         with owner.files():
             os.close(os.open(home / name / "log.alive", os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW))

@@ -1,4 +1,8 @@
-"""The processes of nodes on this machine: finds, freezes and kills them, and reports their exits."""
+"""The processes of nodes on this machine: finds, freezes and kills them, and reports their exits.
+
+The children of a postmaster may survive it and continue to write. So a server's processes are found by their working
+directory, which is the data directory.
+"""
 
 import json
 import logging
@@ -97,7 +101,7 @@ def recorded_pids(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
 def all_paused(process: psutil.Process) -> bool:
     """Whether a signal has stopped the process and all its children, as far as a signal can.
 
-    One that has ended stays a zombie, and one that waits for a disk stops afterwards.
+    A child that has exited stays a zombie, and one in disk sleep stops when it wakes up.
     """
     still = {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE, psutil.STATUS_DISK_SLEEP}
     with suppress(psutil.NoSuchProcess):
@@ -106,10 +110,10 @@ def all_paused(process: psutil.Process) -> bool:
 
 
 def freeze(process: psutil.Process, name: str) -> None:
-    """Stop a process and all its children with SIGSTOP; `name` is what it is called in an error.
+    """Stop a process and all its children with SIGSTOP; `name` is used in the error message.
 
     Raises:
-        DeadlineExceeded: it is not stopped.
+        DeadlineExceeded: the process does not stop.
     """
     process.suspend()
     for child in process.children(recursive=True):
@@ -125,7 +129,7 @@ def freeze(process: psutil.Process, name: str) -> None:
 
 
 def unfreeze(process: psutil.Process) -> None:
-    """Continue them with SIGCONT."""
+    """Resume a process and all its children with SIGCONT."""
     with suppress(psutil.NoSuchProcess):
         for member in (*process.children(recursive=True), process):
             with suppress(psutil.NoSuchProcess):
@@ -188,11 +192,6 @@ def _deleted(process: psutil.Process) -> str:
         if link.endswith(" (deleted)"):
             return ", whose data directory was deleted: save its data with pg_dump before you stop it"
     return ""
-
-
-# Finds and kills all PostgreSQL processes by their working directory, the data directory.
-#
-# The children of a postmaster may survive it and continue to write.
 
 
 def end_all(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_CLOCK) -> None:
@@ -311,14 +310,12 @@ def _pids() -> list[int]:
     return [int(name) for name in os.listdir("/proc") if name.isdigit()] if HAS_PROC else psutil.pids()  # noqa: PTH208
 
 
-# Reports exits of the nodes' processes, from the kernel.
-#
-# Known processes are watched by the kernel. New ones are looked up twice a second, in two small files that every start
-# changes; so a process that started and exited between two checks is noticed, too.
-
-
 def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading.Event) -> Iterator[Exit]:
-    """See `Runtime.exits`; `nodes` maps each name to its process record and its data directory."""
+    """Implements `Runtime.exits`; `nodes` maps each name to its process record and its data directory.
+
+    The kernel watches known processes. New ones are looked up twice a second, in two small files that every start
+    changes; so a process that started and exited between two checks is noticed, too.
+    """
     watcher = _KernelWatcher() if hasattr(os, "pidfd_open") else _PollingWatcher()
     watched = [_Node(name, record, data, owner, watcher) for name, (record, data) in nodes.items()]
     try:
@@ -333,8 +330,6 @@ def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading
 
 
 class _Watcher(Protocol):
-    """Watches processes."""
-
     def add(self, name: str, process: psutil.Process) -> bool:
         """Watch another process; False if it has already exited."""
 

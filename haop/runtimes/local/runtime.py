@@ -42,11 +42,10 @@ class LocalRuntime(Runtime):
         self._state = state
         self._stack = stack
         self._folders = LocalFolders(state / "local", spec.local.user)
-        self._seen: dict[str, tuple[int, str | None]] = {}  # by `frozen`
+        self._seen: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
 
     @cached_property
     def data(self) -> LocalData:
-        """The data in the nodes' folders."""
         return LocalData(self._folders)
 
     @property
@@ -104,7 +103,7 @@ class LocalRuntime(Runtime):
         return [each.name for each in services.values() if each.kind is Kind.SIDECAR and self._is_outdated(each)]
 
     def _is_outdated(self, service: Service) -> bool:
-        """Whether it runs with other settings. Those of a node are in files."""
+        """Whether a sidecar runs with an outdated environment. A node's settings are in files."""
         if not (process := self.data.process(service.name)):
             return False
         _, wanted = self._program(service)
@@ -161,7 +160,7 @@ class LocalRuntime(Runtime):
             raise
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """As the servers' user."""
+        """Runs as the servers' user."""
         argv, environment = self._program(service)
         done = run(
             (*argv, *arguments), run_as=self.run_as, environment=environment, cwd=Path("/"), timeout=_SCRIPT_SECONDS
@@ -171,7 +170,7 @@ class LocalRuntime(Runtime):
     def run_apart(
         self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """As the servers' user. The network is this machine's, so the script must not use it."""
+        """Runs as the servers' user. The network is not isolated here, so the script must not use it."""
         argv, environment = self._program(service)
         place = self._folders.beside(node or service.name, RESTORED)
         more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": str(place.parent / "secrets/superuser_password")}
@@ -180,7 +179,7 @@ class LocalRuntime(Runtime):
         )
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
-        """How a service's script is called, and its environment; its files are in place."""
+        """The command line and environment of a service's script; also writes the service's files."""
         home = self._folders.prepare(service)
         environment = {
             **service.environment,
@@ -197,7 +196,7 @@ class LocalRuntime(Runtime):
         return ("sh", str(script), *service.command), environment
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """PostgreSQL's fast shutdown: ends sessions, writes a checkpoint, sends all WAL to the standbys."""
+        """PostgreSQL's fast shutdown: terminates sessions, writes a checkpoint, sends all WAL to the standbys."""
         if not (process := self.data.process(name)):
             return
         self.resume(name)
@@ -212,7 +211,7 @@ class LocalRuntime(Runtime):
                 process.send_signal(signal.SIGINT)
                 processes.await_end([process], seconds=seconds)
             else:
-                processes.kill(process)  # the node script is still cloning or looking for a primary
+                processes.kill(process)  # the node script is still cloning or searching for a primary
         self._await_log(name)
 
     def kill(self, name: str) -> None:
@@ -226,17 +225,15 @@ class LocalRuntime(Runtime):
             processes.freeze(process, name)
 
     def resume(self, name: str) -> None:
-        """Continue them with SIGCONT."""
         if process := self.data.process(name):
             processes.unfreeze(process)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-        """From the kernel."""
         folders = {name: (self._folders.record(name), self._folders.data(name)) for name in names}
         return processes.exits(folders, self.run_as, until)
 
     def frozen(self, name: str) -> bool:
-        """As SIGSTOP does it."""
+        """Detects SIGSTOP."""
         if name in self._seen and pids.is_awake(*self._seen[name]):
             return False
         if process := self.data.process(name):
