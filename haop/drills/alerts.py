@@ -1,4 +1,4 @@
-"""`haop drill alert`: whether somebody is told when something breaks, and how soon."""
+"""`haop drill alert`: triggers an alert with a real fault, and measures how soon its notification is delivered."""
 
 import itertools
 import json
@@ -28,26 +28,26 @@ from haop.system.progress import Progress
 from haop.system.waiting import meanwhile, wait_until
 
 _DEADLOCKS = 12
-_LEFT_FREE = 0.03  # of the connections: the application still gets one
+_FREE_SHARE = 0.03  # share of max_connections, so that the application can still connect
 
-# From the fault, or its end, to the message: two intervals of Prometheus, and what Alertmanager waits.
+# From the start or end of a fault to its notification: two Prometheus intervals plus Alertmanager's delay.
 _SLACK_SECONDS = 45.0
 _START_SECONDS = 20.0
-_OVER_SECONDS = 150.0  # the end of an alert waits for Alertmanager's next round
+_RESOLVE_SECONDS = 150.0  # Alertmanager sends "resolved" only at its next group interval
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Provocation:
-    """An alert, and how a cluster is broken until it comes."""
+class AlertDrill:
+    """An alert, and the fault that triggers it."""
 
     name: str
     alert: str  # in templates/monitoring/alerts.yml
     also: tuple[str, ...] = ()  # other alerts that the same fault may cause
     does: str
-    patience: int  # seconds that its rule waits
-    broken: Callable[[Cluster], AbstractContextManager[None]]
+    pending_seconds: int  # how long the condition must hold before the rule fires
+    fault: Callable[[Cluster], AbstractContextManager[None]]
     harmless: bool = False  # nothing has to be repaired if haop is killed
-    lasts: str | None = None  # how long the alert goes on, if that is long after the fault
+    lasts: str | None = None  # how long the alert keeps firing, if it outlasts the fault
 
 
 @contextmanager
@@ -67,17 +67,17 @@ def _without_standby(cluster: Cluster) -> Iterator[None]:
 @contextmanager
 def _without_standbys(cluster: Cluster) -> Iterator[None]:
     primary = _primary(cluster)
-    with ExitStack() as until:
+    with ExitStack() as stack:
         for node in cluster.project.spec.nodes:
             if node.name != primary:
-                until.enter_context(_frozen(cluster, node.name))
+                stack.enter_context(_frozen(cluster, node.name))
         yield
 
 
 @contextmanager
 def _frozen(cluster: Cluster, node: str) -> Iterator[None]:
     try:
-        with defer_signals():  # Docker completes a request also without its client
+        with defer_signals():  # Docker completes a request even if its client has exited
             cluster.runtime.pause(node)
         yield
     finally:
@@ -85,36 +85,40 @@ def _frozen(cluster: Cluster, node: str) -> Iterator[None]:
 
 
 @contextmanager
-def _crowded(cluster: Cluster) -> Iterator[None]:
+def _connections_exhausted(cluster: Cluster) -> Iterator[None]:
     endpoint, accounts = cluster.runtime.endpoint(_primary(cluster)), cluster.accounts
-    left = max(1, int(_LEFT_FREE * max_connections(cluster.project.spec.parameters)))
+    left = max(1, int(_FREE_SHARE * max_connections(cluster.project.spec.parameters)))
 
     def take() -> None:
-        with suppress(ConnectionFailed):  # clients were faster
+        with suppress(ConnectionFailed):  # other clients took the slots first
             for _ in range((queries.free_connections(endpoint, accounts.admin) or 0) - left):
-                until.enter_context(opened(endpoint, accounts.application, name="haop drill"))
+                stack.enter_context(opened(endpoint, accounts.application, name="haop drill"))
 
-    with ExitStack() as until:
+    with ExitStack() as stack:
         take()
-        with meanwhile(take, itertools.repeat(1.0), name="connections"):  # also what clients close
+        with meanwhile(take, itertools.repeat(1.0), name="connections"):  # also take slots that become free
             yield
 
 
 @contextmanager
 def _deadlocked(cluster: Cluster) -> Iterator[None]:
-    """Pairs of sessions that wait for each other; PostgreSQL ends one of each."""
+    """Deadlock pairs of sessions; PostgreSQL aborts one transaction of each pair."""
     endpoint, login = cluster.runtime.endpoint(_primary(cluster)), cluster.accounts.application
 
-    def lock(first: int, second: int, both: threading.Barrier) -> None:
-        with suppress(Unanswered, threading.BrokenBarrierError), connected(endpoint, login) as link, link.transaction():
-            link.execute("SELECT pg_advisory_xact_lock(hashtext('deadlock'), %s)", [first])
-            both.wait()
-            link.execute("SELECT pg_advisory_xact_lock(hashtext('deadlock'), %s)", [second])
+    def lock(first: int, second: int, barrier: threading.Barrier) -> None:
+        with (
+            suppress(Unanswered, threading.BrokenBarrierError),
+            connected(endpoint, login) as connection,
+            connection.transaction(),
+        ):
+            connection.execute("SELECT pg_advisory_xact_lock(hashtext('deadlock'), %s)", [first])
+            barrier.wait()
+            connection.execute("SELECT pg_advisory_xact_lock(hashtext('deadlock'), %s)", [second])
 
     for pair in range(0, 2 * _DEADLOCKS, 2):
-        both = threading.Barrier(2, timeout=10)
+        barrier = threading.Barrier(2, timeout=10)
         sessions = [
-            threading.Thread(target=lock, args=(*order, both)) for order in ((pair, pair + 1), (pair + 1, pair))
+            threading.Thread(target=lock, args=(*order, barrier)) for order in ((pair, pair + 1), (pair + 1, pair))
         ]
         for session in sessions:
             session.start()
@@ -130,97 +134,97 @@ def _primary(cluster: Cluster) -> str:
     return found.name
 
 
-TEST = Provocation(
+TEST = AlertDrill(
     name=prometheus.TEST,
     alert="HaopAlertTest",
     does="breaks nothing",
-    patience=0,
+    pending_seconds=0,
     harmless=True,
-    broken=lambda _: nullcontext(),
+    fault=lambda _: nullcontext(),
 )
-PROVOCATIONS = (
-    Provocation(
+ALERT_DRILLS = (
+    AlertDrill(
         name="no-primary",
         alert="HaopNoPrimary",
-        patience=15,
-        broken=_without_primary,
+        pending_seconds=15,
+        fault=_without_primary,
         does="freezes the primary, and keeps the guard from replacing it",
     ),
-    Provocation(
+    AlertDrill(
         name=prometheus.GUARD_ABSENT,
         alert="HaopGuardAbsent",
-        patience=15,
+        pending_seconds=15,
         harmless=True,
-        broken=lambda _: nullcontext(),
-        does="lets Prometheus get no metrics; the guard goes on watching",
+        fault=lambda _: nullcontext(),
+        does="lets Prometheus get no metrics; the guard keeps running",
     ),
-    Provocation(
+    AlertDrill(
         name="standby-not-streaming",
         alert="HaopStandbyNotStreaming",
-        patience=60,
-        broken=_without_standby,
+        pending_seconds=60,
+        fault=_without_standby,
         does="freezes a standby",
         also=("HaopSyncDegraded",),
     ),
-    Provocation(
+    AlertDrill(
         name="sync-degraded",
         alert="HaopSyncDegraded",
-        patience=30,
-        broken=_without_standbys,
+        pending_seconds=30,
+        fault=_without_standbys,
         does="freezes all standbys",
         also=("HaopStandbyNotStreaming",),
     ),
-    Provocation(
+    AlertDrill(
         name="connections-full",
         alert="HaopConnectionsFull",
-        patience=60,
-        broken=_crowded,
+        pending_seconds=60,
+        fault=_connections_exhausted,
         does="takes almost all connections of the primary",
     ),
-    Provocation(
+    AlertDrill(
         name="deadlocks",
         alert="HaopDeadlocks",
-        patience=0,
-        broken=_deadlocked,
+        pending_seconds=0,
+        fault=_deadlocked,
         lasts="an hour",
         does=f"lets {2 * _DEADLOCKS} sessions wait for each other in pairs",
     ),
-    Provocation(  # the guard tries the pooler once a minute
+    AlertDrill(  # the guard tries the pooler once a minute
         name="pooler-refused",
         alert="HaopPoolerRefused",
-        patience=90 + 60,
+        pending_seconds=90 + 60,
         does="freezes the pooler",
-        broken=lambda cluster: _frozen(cluster, Pooler.name),
+        fault=lambda cluster: _frozen(cluster, Pooler.name),
     ),
 )
 
 
-def possible(cluster: Cluster) -> tuple[Provocation, ...]:
-    """Those that this cluster can have."""
+def supported(cluster: Cluster) -> tuple[AlertDrill, ...]:
+    """The alert drills that this cluster supports."""
     spec = cluster.project.spec
-    never = {
+    unsupported = {
         "sync-degraded": spec.durability is not Durability.SYNC,
         "no-primary": not cluster.deployment.has_guard,
         "pooler-refused": Pooler.name not in spec.sidecars,
     }
-    return tuple(each for each in PROVOCATIONS if not never.get(each.name))
+    return tuple(each for each in ALERT_DRILLS if not unsupported.get(each.name))
 
 
-def find(cluster: Cluster, name: str) -> Provocation:
-    """The one with that name.
+def find(cluster: Cluster, name: str) -> AlertDrill:
+    """The alert drill with that name.
 
     Raises:
-        Refused: there is none, or this cluster cannot have it.
+        Refused: the name is unknown, or this cluster does not support the drill.
     """
-    known = {each.name: each for each in possible(cluster)}
+    known = {each.name: each for each in supported(cluster)}
     if name not in known:
         raise Refused(f"no drill provokes the alert '{name}' here{nearest(name, known)}", hint=", ".join(known))
     return known[name]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Told:
-    """A message that the monitoring has sent, or tried to."""
+class Notification:
+    """A notification that the monitoring container sent or tried to send."""
 
     at: datetime
     receivers: Mapping[str, bool]  # each address without its secrets, and whether it accepted the message
@@ -228,21 +232,21 @@ class Told:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertResult:
-    """What a drill of one alert has measured. Seconds after the fault, and after its end."""
+    """The result of one alert drill. The field names are the keys of `--json`."""
 
     alert: str
     word: Result
-    reason: str | None = None  # if it has not passed
-    told_seconds: float | None = None
-    over_seconds: float | None = None
+    reason: str | None = None  # why the drill did not pass
+    told_seconds: float | None = None  # from the fault to the "firing" notification
+    over_seconds: float | None = None  # from the repair to the "resolved" notification
     receivers: Mapping[str, bool] = field(default_factory=dict)
 
 
 def require_steady_state(cluster: Cluster) -> None:
-    """Refuse a cluster with other problems: their alerts would be taken for those of the drill.
+    """Refuse an unhealthy cluster: its alerts would be mistaken for the drill's.
 
     Raises:
-        NoPrimary: it has one.
+        NoPrimary: the cluster has a problem.
     """
     assessment = status.observe(cluster)
     finding = status.blocking_finding(cluster, assessment)
@@ -252,82 +256,83 @@ def require_steady_state(cluster: Cluster) -> None:
 
 
 def document(result: AlertResult) -> dict[str, object]:
-    """The result as JSON."""
     return asdict(result)
 
 
-def drill(cluster: Cluster, provocation: Provocation, progress: Progress) -> AlertResult:
-    """Break something until its alert arrives, repair it, and wait for the end of the alert."""
-    name, alert = provocation.name, provocation.alert
-    with suppress(DeadlineExceeded):  # after `haop up` both may just be starting
-        wait_until(lambda: not _blindness(cluster), deadline=_START_SECONDS, waiting_for="Prometheus")
-    if blind := _blindness(cluster):
-        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=blind)
+def drill(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> AlertResult:
+    """Inject the fault, wait for the alert, repair the fault, and wait until the alert is resolved."""
+    name, alert = alert_drill.name, alert_drill.alert
+    with suppress(DeadlineExceeded):  # after `haop up`, Prometheus and its target may still be starting
+        wait_until(lambda: not _scrape_problem(cluster), deadline=_START_SECONDS, waiting_for="Prometheus")
+    if problem := _scrape_problem(cluster):
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=problem)
     try:  # the last drill may have ended a moment ago
-        wait_until(lambda: not _fires(cluster, alert), deadline=_SLACK_SECONDS, waiting_for=f"the end of {alert}")
+        wait_until(lambda: not _is_firing(cluster, alert), deadline=_SLACK_SECONDS, waiting_for=f"the end of {alert}")
     except DeadlineExceeded:
         return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=f"{alert} was there before the drill")
     with audited(cluster.project, f"drill alert {name}") as outcome:
-        result = _measured(cluster, provocation, progress)
+        result = _measure(cluster, alert_drill, progress)
         outcome.detail = ": ".join(filter(None, (str(result.word), result.reason)))
     return result
 
 
-def _measured(cluster: Cluster, provocation: Provocation, progress: Progress) -> AlertResult:
-    name, alerts, begun = provocation.name, (provocation.alert, *provocation.also), SYSTEM_CLOCK.now()
+def _measure(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> AlertResult:
+    name, alerts, begun = alert_drill.name, (alert_drill.alert, *alert_drill.also), SYSTEM_CLOCK.now()
     with (
-        progress.step(f"{name}: {provocation.does}; wait for the message"),
+        progress.step(f"{name}: {alert_drill.does}; wait for the message"),
         prometheus.drilled(cluster, name, *alerts),
-        _broken(cluster, provocation),
+        _fault_injected(cluster, alert_drill),
     ):
-        told = _await(cluster, provocation.alert, "firing", begun, _deadline(cluster, provocation))
-        if not told:
-            return _untold(cluster, provocation)
+        notification = _await_notification(cluster, alert_drill.alert, "firing", begun, _deadline(cluster, alert_drill))
+        if not notification:
+            return _diagnose_no_notification(cluster, alert_drill)
     ended, reason = SYSTEM_CLOCK.now(), None
-    if len(told.receivers) != len(cluster.secrets.values.get(ADDRESSES, "").split()):
+    if len(notification.receivers) != len(cluster.secrets.values.get(ADDRESSES, "").split()):
         reason = f"{Monitoring.name} does not have the {ADDRESSES} of .env yet: haop up"
-    elif missed := [receiver for receiver, received in told.receivers.items() if not received]:
+    elif missed := [receiver for receiver, received in notification.receivers.items() if not received]:
         reason = f"{', '.join(missed)} did not accept the message: check {ADDRESSES} in .env, then haop up"
     result = AlertResult(
         alert=name,
         word=Result.MISSED if reason else Result.PASSED,
         reason=reason,
-        told_seconds=(told.at - begun).total_seconds() if any(told.receivers.values()) else None,
-        receivers=told.receivers,
+        told_seconds=(notification.at - begun).total_seconds() if any(notification.receivers.values()) else None,
+        receivers=notification.receivers,
     )
-    if reason or provocation.lasts:
+    if reason or alert_drill.lasts:
         return result
     with progress.step(f"{name}: wait for the message that it is over"), prometheus.drilled(cluster, "over", *alerts):
-        over = _await(cluster, provocation.alert, "resolved", ended, _OVER_SECONDS)
-    if not over:
-        return replace(result, word=Result.MISSED, reason="nobody was told that it is over")
-    return replace(result, over_seconds=(over.at - ended).total_seconds())
+        resolved = _await_notification(cluster, alert_drill.alert, "resolved", ended, _RESOLVE_SECONDS)
+    if not resolved:
+        return replace(result, word=Result.MISSED, reason="no notification that the alert is resolved")
+    return replace(result, over_seconds=(resolved.at - ended).total_seconds())
 
 
 @contextmanager
-def _broken(cluster: Cluster, provocation: Provocation) -> Iterator[None]:
-    """Break it while the context is open. The record stays only if haop is killed, or the repair fails."""
-    if provocation.harmless:
-        with provocation.broken(cluster):
+def _fault_injected(cluster: Cluster, alert_drill: AlertDrill) -> Iterator[None]:
+    """Hold the fault while the context is open. The intent record stays only if haop is killed or the repair fails."""
+    if alert_drill.harmless:
+        with alert_drill.fault(cluster):
             yield
         return
     primary, stopped = cluster.engine.observe().primary, None
-    intent.begin(cluster.project, f"{intent.ALERT} {provocation.name}", primary.name if primary else "")
-    with provocation.broken(cluster):
+    intent.begin(cluster.project, f"{intent.ALERT} {alert_drill.name}", primary.name if primary else "")
+    with alert_drill.fault(cluster):
         try:
             yield
-        except BaseException as error:  # noqa: BLE001 - raised again once all is repaired
+        except BaseException as error:  # noqa: BLE001 - raised again after the repair
             stopped = error
     intent.clear(cluster.project)
     if stopped:
         raise stopped
 
 
-def _await(cluster: Cluster, alert: str, status: str, since: datetime, seconds: float) -> Told | None:
-    """The first message: whoever refuses it in a drill would have missed a real one."""
+def _await_notification(
+    cluster: Cluster, alert: str, status: str, since: datetime, seconds: float
+) -> Notification | None:
+    """The first delivery attempt. Retries are ignored: a receiver that rejects it would have missed a real alert."""
     with suppress(DeadlineExceeded):
         return wait_until(
-            lambda: next(_messages(cluster, alert, status, since), None),
+            lambda: next(_notifications(cluster, alert, status, since), None),
             deadline=seconds,
             pause=0.5,
             waiting_for="the message",
@@ -335,44 +340,44 @@ def _await(cluster: Cluster, alert: str, status: str, since: datetime, seconds: 
     return None
 
 
-def _messages(cluster: Cluster, alert: str, status: str, since: datetime) -> Iterator[Told]:
-    """From the log of haop/agent/monitor.py."""
+def _notifications(cluster: Cluster, alert: str, status: str, since: datetime) -> Iterator[Notification]:
+    """The notifications that haop/agent/monitor.py has logged."""
     for line in cluster.runtime.logs([Monitoring.name], since=since):
         if line.is_decision:
-            with suppress(ValueError):  # it says other things, too
+            with suppress(ValueError):  # not every log line is JSON
                 sent = json.loads(line.message.partition("\n")[0].removeprefix("haop: "))
                 if (sent["alert"], sent["status"]) == (alert, status):
-                    yield Told(at=line.at, receivers=sent["receivers"])
+                    yield Notification(at=line.at, receivers=sent["receivers"])
 
 
-def _untold(cluster: Cluster, provocation: Provocation) -> AlertResult:
-    """Why no message was even tried."""
-    name = provocation.name
-    if name != prometheus.GUARD_ABSENT and (blind := _blindness(cluster)):
-        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=blind)
-    if _fires(cluster, provocation.alert):
+def _diagnose_no_notification(cluster: Cluster, alert_drill: AlertDrill) -> AlertResult:
+    """The result, with a diagnosis, if no delivery was attempted."""
+    name = alert_drill.name
+    if name != prometheus.GUARD_ABSENT and (problem := _scrape_problem(cluster)):
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=problem)
+    if _is_firing(cluster, alert_drill.alert):
         reason = f"Prometheus has noticed it, but Alertmanager sends nothing: haop logs --node {Monitoring.name}"
     else:
-        reason = f"Prometheus has not noticed it within {_deadline(cluster, provocation):.0f} s"
+        reason = f"Prometheus has not noticed it within {_deadline(cluster, alert_drill):.0f} s"
     return AlertResult(alert=name, word=Result.MISSED, reason=reason)
 
 
-def _blindness(cluster: Cluster) -> str | None:
-    """Why Prometheus can notice nothing; None if it can."""
+def _scrape_problem(cluster: Cluster) -> str | None:
+    """Why Prometheus has no metrics of haop; None if the scrape succeeds."""
     try:
-        sees = prometheus.ask(cluster, 'up{job="haop"} == 1')
+        targets_up = prometheus.ask(cluster, 'up{job="haop"} == 1')
     except HaopError as error:
         return error.message
-    if sees:
+    if targets_up:
         return None
     hint = "the guard: haop guard status" if cluster.deployment.has_guard else "the host's watcher: haop up"
     return f"Prometheus gets no metrics from {hint}"
 
 
-def _deadline(cluster: Cluster, provocation: Provocation) -> float:
-    """Seconds until the message; over several hosts the watchers measure every 30 s."""
-    return provocation.patience + _SLACK_SECONDS + (0 if cluster.deployment.has_guard else 30)
+def _deadline(cluster: Cluster, alert_drill: AlertDrill) -> float:
+    """Seconds to wait for the notification; on several hosts the watchers sample only every 30 s."""
+    return alert_drill.pending_seconds + _SLACK_SECONDS + (0 if cluster.deployment.has_guard else 30)
 
 
-def _fires(cluster: Cluster, alert: str) -> bool:
+def _is_firing(cluster: Cluster, alert: str) -> bool:
     return alert in prometheus.firing(cluster)

@@ -1,4 +1,4 @@
-"""Drills for other programs: JUnit XML, Markdown for a CI job's summary, and histories for Elle. Pure."""
+"""Exports drill results: JUnit XML, Markdown for a CI job's summary, and histories for Elle. Pure."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import itemgetter
@@ -11,9 +11,9 @@ from haop.drills.report import Report
 from haop.drills.series import Suite
 from haop.model.text import one_line, shortened
 
-_KINDS = {Result.MISSED: "failure", Result.INCONCLUSIVE: "error"}
+_JUNIT_TAGS = {Result.MISSED: "failure", Result.INCONCLUSIVE: "error"}
 
-_TYPES: Mapping[Outcome, str] = {
+_ELLE_TYPES: Mapping[Outcome, str] = {
     Outcome.ACKNOWLEDGED: "ok",
     Outcome.REFUSED: "fail",
     Outcome.INDETERMINATE: "info",
@@ -32,11 +32,11 @@ def junit(runs: Suite) -> str:
         for series in runs.series
         for number in range(len(series.reports) + 1, series.wanted + 1)
     ]
-    words = [report.verdict.word for _, report in reports]
+    results = [report.verdict.word for _, report in reports]
     counts = {
         "tests": len(reports) + len(missing) + len(runs.unavailable),
-        "failures": words.count(Result.MISSED),
-        "errors": words.count(Result.INCONCLUSIVE) + len(missing),
+        "failures": results.count(Result.MISSED),
+        "errors": results.count(Result.INCONCLUSIVE) + len(missing),
         "skipped": len(runs.unavailable),
     }
     root = ET.Element("testsuites")
@@ -45,7 +45,7 @@ def junit(runs: Suite) -> str:
         length = report.bucket_span[1] - report.bucket_span[0]
         case = ET.SubElement(suite, "testcase", classname="haop.drill", name=name, time=f"{length:.3f}")
         reasons = shortened("\n".join(report.verdict.reasons))
-        if kind := _KINDS.get(report.verdict.word):
+        if kind := _JUNIT_TAGS.get(report.verdict.word):
             ET.SubElement(case, kind, message=reasons.partition("\n")[0]).text = reasons
         ET.SubElement(case, "system-out").text = f"{report.id}: {summary.headline(report)}"
     for name in missing:
@@ -64,39 +64,39 @@ def markdown(runs: Suite) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in rows]
     lines.insert(1, f"|---|---|{'---:|' * (len(summary.HEADINGS) - 2)}")
     reasons = [_reasons(report) for series in runs.series for report in series.reports if report.verdict.reasons]
-    skipped = [f"- not possible here: {name} ({_plain(reason)})" for name, reason in runs.unavailable.items()]
-    stopped = [f"- ended early: {_plain(runs.stopped)}"] if runs.stopped else []
+    skipped = [f"- not possible here: {name} ({_escape(reason)})" for name, reason in runs.unavailable.items()]
+    stopped = [f"- ended early: {_escape(runs.stopped)}"] if runs.stopped else []
     return "\n".join([f"### haop drill: {runs.worst}", "", *lines, "", *stopped, *reasons, *skipped]).rstrip() + "\n"
 
 
 def _reasons(report: Report) -> str:
-    return f"- **{report.fault}** {report.verdict.word}: {_plain('; '.join(report.verdict.reasons))}"
+    return f"- **{report.fault}** {report.verdict.word}: {_escape('; '.join(report.verdict.reasons))}"
 
 
-def _plain(text: str) -> str:
-    """Text without meaning in Markdown and HTML."""
+def _escape(text: str) -> str:
+    """Escape the characters that are markup in Markdown or HTML."""
     return "".join(f"&#{ord(each)};" if each in "\\`*_[]<>|&#" else each for each in one_line(shortened(text)))
 
 
 WRITERS: Mapping[str, Callable[[Suite], str]] = {".xml": junit, ".md": markdown}
 
 
-# The transactions of a drill in the form that Elle reads, a checker for the isolation of transactions.
-#
-# One operation a line, in EDN. Its command line, elle-cli, calls this model `list-append`. Format:
-# https://github.com/ligurio/elle-cli
-
-
 def history(ledger: Ledger) -> Iterator[str]:
-    """The lines, in the order of time; at the end one more client reads all lists."""
-    events: list[tuple[float, str, int, str]] = []  # when, what, by which process, its value
+    """The drill's transactions for Elle, an isolation checker: one EDN operation per line, in time order.
+
+    A final process reads all lists. elle-cli calls this model `list-append`; for the format see
+    https://github.com/ligurio/elle-cli
+    """
+    events: list[tuple[float, str, int, str]] = []  # time, type, process, value
     for process, log in enumerate(ledger.transaction_writers):
         for each in log:
-            asked = _value(each.id, dict.fromkeys(lists_of(each.id)))
-            events.append((each.begun, "invoke", process, asked))
-            answered = _value(each.id, ledger.read.get(each.id, {})) if each.outcome is Outcome.ACKNOWLEDGED else asked
-            events.append((each.ended, _TYPES[each.outcome], process, answered))
-            if each.outcome is Outcome.INDETERMINATE:  # this process may still be busy: another one goes on
+            invoked = _value(each.id, dict.fromkeys(lists_of(each.id)))
+            events.append((each.begun, "invoke", process, invoked))
+            completed = (
+                _value(each.id, ledger.read.get(each.id, {})) if each.outcome is Outcome.ACKNOWLEDGED else invoked
+            )
+            events.append((each.ended, _ELLE_TYPES[each.outcome], process, completed))
+            if each.outcome is Outcome.INDETERMINATE:  # may still be in progress: continue as a new process
                 process += len(ledger.transaction_writers)  # noqa: PLW2901
     last = max((process for _, _, process, _ in events), default=0) + 1
     events.sort(key=itemgetter(0))
@@ -108,7 +108,7 @@ def history(ledger: Ledger) -> Iterator[str]:
 
 
 def _value(number: int | None, lists: Mapping[int, Sequence[int] | None]) -> str:
-    """Append a number to lists, if there is one, and read them. None: not known yet."""
+    """The micro-operations that append `number`, if given, to each list and read it. A list is None until read."""
     parts = []
     for name, items in lists.items():
         if number is not None:

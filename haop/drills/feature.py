@@ -1,4 +1,4 @@
-"""What drills add to commands: `haop up` removes what an interrupted one left, `haop status` reports an overdue one."""
+"""Hooks of drills: `haop up` cleans up after an interrupted drill, and `haop status` reports an overdue one."""
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
@@ -17,7 +17,7 @@ class DrillsFeature(Feature):
         finish(cluster)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
-        """Whether a drill is overdue, by the names of the reports."""
+        """Report an overdue drill; the time of the last one comes from the file names of the reports."""
         every = cluster.project.spec.drill_every_seconds
         last = cluster.project.last_drill_at() if every else None
         if not every or (last and (SYSTEM_CLOCK.now() - last).total_seconds() <= every):
@@ -38,13 +38,13 @@ FEATURE = DrillsFeature()
 
 
 def withdraw(cluster: Cluster) -> None:
-    """End a drill that has not broken anything yet."""
+    """Cancel a drill that has not injected its fault yet."""
     _drop_ledger(cluster)
     intent.clear(cluster.project)
 
 
 def finish(cluster: Cluster) -> None:
-    """Once the cluster is repaired, drop the drill's table on every node, then remove the record.
+    """Once the cluster is repaired, drop the drill's table on every node, then remove the intent record.
 
     Raises:
         DeadlineExceeded: a standby does not replay the removal of the table.

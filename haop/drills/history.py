@@ -22,10 +22,10 @@ from haop.project import CONFIG, Project
 LAST = "last"
 _NUMBER = (int, float)
 _NOTHING = type(None)
-_MOST = 1e12  # seconds, or writes: more cannot be a measurement
+_MAX_NUMBER = 1e12  # seconds or writes; a larger number cannot be a real measurement
 
-# A run is slower if it took half as long again, and so much that no pause of the machine explains it.
-_FACTOR, _SECONDS = 1.5, 0.5
+# A run is a regression if its outage is 1.5 times the median and 0.5 s longer, more than scheduling noise explains.
+_REGRESSION_FACTOR, _REGRESSION_SECONDS = 1.5, 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +48,10 @@ def history(project: Project) -> History:
 
 
 def find(project: Project, wanted: str) -> Path:
-    """The file of a drill, by its id, a unique beginning of the id, or "last".
+    """The file of a drill, by its id, a unique prefix of the id, or "last".
 
     Raises:
-        Refused: there is none, or more than one.
+        Refused: no drill matches, or several do.
     """
     files = _files(project)
     if not files:
@@ -67,7 +67,7 @@ def find(project: Project, wanted: str) -> Path:
 
 
 def load(path: Path) -> Report:
-    """The report in a file, for an operator who asked for it.
+    """Like `read`, but with an error message and a hint for the operator.
 
     Raises:
         HaopError: the file is not a drill report.
@@ -87,7 +87,7 @@ def read(path: Path) -> Report:
         ValueError: the file is not a drill report; with the reason.
     """
     try:
-        document = json.loads(path.read_text(encoding="utf-8"), parse_constant=_refuse)
+        document = json.loads(path.read_text(encoding="utf-8"), parse_constant=_reject_constant)
     except OSError as error:
         raise ValueError(error.strerror) from error
     except RecursionError as error:
@@ -101,7 +101,7 @@ def _files(project: Project) -> dict[str, Path]:
     return {path.stem: path for path in sorted((project.state / "drills").glob("*.json"))}
 
 
-def _refuse(constant: str) -> float:
+def _reject_constant(constant: str) -> float:
     raise ValueError(f"{constant} is not allowed")
 
 
@@ -126,7 +126,7 @@ class _Fields:
     @staticmethod
     def _checked(key: str, value: object, kinds: tuple[type, ...]) -> Any:
         fits = isinstance(value, kinds) and (bool in kinds or not isinstance(value, bool))
-        if not fits or (isinstance(value, int | float) and not abs(value) < _MOST):
+        if not fits or (isinstance(value, int | float) and not abs(value) < _MAX_NUMBER):
             raise ValueError(f"'{key}' is missing or invalid")
         if isinstance(value, str):
             value.encode()  # JSON can hold half of a surrogate pair, which cannot be printed
@@ -227,7 +227,7 @@ def _measurement(fields: _Fields) -> Measurement:
 
 
 def _later(fields: _Fields) -> dict[str, Any]:
-    """What the first reports do not have."""
+    """The fields that reports of earlier versions lack."""
     if not fields.has("writers"):
         return {}
     return {
@@ -289,7 +289,7 @@ def _settings(settings: dict[str, Any]) -> dict[str, Any]:
 
 
 def regressions(reports: Sequence[Report], baseline: Report | None) -> Iterator[str]:
-    """The drills whose last run is worse than before, in a sentence each.
+    """One message for each drill whose last run is worse than its earlier runs.
 
     Args:
         reports: newest first.
@@ -297,23 +297,23 @@ def regressions(reports: Sequence[Report], baseline: Report | None) -> Iterator[
     """
     for name in dict.fromkeys(report.fault for report in reports):
         last, *earlier = (report for report in reports if report.fault == name)
-        before = [each for each in earlier if _alike(each, last) and (baseline is None or each.at <= baseline.at)]
-        if before and (baseline is None or last.at > baseline.at) and (worse := _worse(last, before)):
+        before = [each for each in earlier if _comparable(each, last) and (baseline is None or each.at <= baseline.at)]
+        if before and (baseline is None or last.at > baseline.at) and (worse := _regression(last, before)):
             yield f"{name} is worse than before: {worse}"
 
 
-def _alike(one: Report, other: Report) -> bool:
+def _comparable(one: Report, other: Report) -> bool:
     """Whether two runs can be compared: without a guard, for example, no time is needed to detect the failure."""
     settings = ("runtime", "engine", "durability")
     return one.promoted_by == other.promoted_by and all(one.settings[key] == other.settings[key] for key in settings)
 
 
-def _worse(last: Report, before: Sequence[Report]) -> str | None:
+def _regression(last: Report, before: Sequence[Report]) -> str | None:
     if last.verdict.word is Result.MISSED and any(each.verdict.word is Result.PASSED for each in before):
         return "; ".join(last.verdict.reasons)
     measured = [each for each in map(_outage, before) if each < math.inf]
     now, usual = _outage(last), median(measured) if measured else math.inf
-    if now <= max(usual * _FACTOR, usual + _SECONDS):
+    if now <= max(usual * _REGRESSION_FACTOR, usual + _REGRESSION_SECONDS):
         return None
     return f"writes failed for {seconds(now)}, before for {seconds(usual)}"
 
@@ -325,14 +325,14 @@ def _outage(report: Report) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """For the page of a run."""
+    """The audit section of a run's HTML report."""
 
     hashes: Mapping[str, str]  # SHA-256 of each file, by name
     previous: Report | None  # the last run of the same drill
 
 
 def collect(project: Project, report: Report) -> Evidence:
-    """The evidence of a report that has just been stored."""
+    """Hash haop.toml and the files of a report that has just been stored, and find the previous run."""
     files = [project.root / CONFIG, *sorted((project.state / "drills").glob(f"{report.id}.*"))]
     earlier = (each for each in history(project).reports if each.id < report.id and each.fault == report.fault)
     return Evidence(

@@ -1,6 +1,7 @@
-"""The history of a drill, as its clients saw it. Judgement comes later. All times are seconds of the monotonic clock.
+"""The ledger: every client operation and cluster event of a drill, its file format, and the transaction checks.
 
-A client's operations are columns instead of objects: ten million of them need 250 MB.
+All times are seconds of the monotonic clock. Operations are stored in columns, not objects: ten million need 250 MB.
+The ledger is saved as gzip-compressed JSON lines, so that a drill can be evaluated again.
 """
 
 import gzip
@@ -23,7 +24,7 @@ from haop.errors import HaopError
 from haop.system import state_file
 
 SCHEMA = "haop.drill.ledger/2"
-_PLAIN = (
+_PLAIN_FIELDS = (
     "old_primary",
     "target",
     "fails_over",
@@ -38,12 +39,12 @@ _PLAIN = (
 )
 
 TRANSACTION_PACE_SECONDS = 0.02
-_MOST = 10**9
-_SPAN = 320  # ids that share three lists; longer lists would take too long to read
+_MAX_IMBALANCE = 10**9
+_IDS_PER_LIST_GROUP = 320  # ids that share three lists; longer lists would take too long to read
 
 
 class Outcome(StrEnum):
-    """Acknowledged: done. Refused: certainly not done. Indeterminate: the answer was lost."""
+    """Acknowledged: committed. Refused: certainly not committed. Indeterminate: the response was lost."""
 
     ACKNOWLEDGED = "acknowledged"
     REFUSED = "refused"
@@ -52,7 +53,7 @@ class Outcome(StrEnum):
 
 _OUTCOMES = tuple(Outcome)
 _IS_ACKNOWLEDGED = bytes(each == _OUTCOMES.index(Outcome.ACKNOWLEDGED) for each in range(256))
-_MOST_TEXTS = 2**16
+_MAX_STRINGS = 2**16
 PACE_SECONDS = 0.005  # between two operations of a client
 
 
@@ -63,10 +64,10 @@ class Operation(NamedTuple):
     begun: float
     ended: float
     outcome: Outcome
-    node: str | None  # the server that answered, by its own word
+    node: str | None  # the name that the responding server reported
     error: str | None
     survived: bool  # whether the row was read back; False for reads
-    lsn: int = 0  # a position in the WAL directly after the row; 0 if unknown
+    lsn: int = 0  # a WAL position directly after the row; 0 if unknown
 
 
 class Log:
@@ -83,8 +84,8 @@ class Log:
         self.acknowledged_at = 0.0  # when the last of them ended
         self._begun, self._ended, self._lsns = array("d"), array("d"), array("Q")
         self._nodes, self._errors = array("H"), array("H")
-        self._texts: list[str | None] = [None]
-        self._numbers: dict[str | None, int] = {None: 0}
+        self._strings: list[str | None] = [None]
+        self._indexes: dict[str | None, int] = {None: 0}
         self._survived = bytearray()
         self._outcomes = bytearray()
 
@@ -93,7 +94,6 @@ class Log:
 
     @property
     def begun_at(self) -> float:
-        """When the first operation began."""
         return self._begun[0]
 
     @property
@@ -111,14 +111,13 @@ class Log:
         *,
         lsn: int = 0,
     ) -> None:
-        """Add the next operation."""
         self._begun.append(begun)
         self._ended.append(ended)
         self._lsns.append(lsn)
-        self._nodes.append(self._number(node))
-        self._errors.append(self._number(error))
+        self._nodes.append(self._intern(node))
+        self._errors.append(self._intern(error))
         self._survived.append(False)
-        self._outcomes.append(_OUTCOMES.index(outcome))  # the last: it completes the operation for readers
+        self._outcomes.append(_OUTCOMES.index(outcome))  # last, because concurrent readers take the length from it
         if outcome is Outcome.ACKNOWLEDGED:
             self.answers[node] += 1
             self.acknowledged_at = ended
@@ -132,32 +131,32 @@ class Log:
         return True
 
     def __iter__(self) -> Iterator[Operation]:
-        texts = self._texts.__getitem__
+        texts = self._strings.__getitem__
         outcomes, survived = map(_OUTCOMES.__getitem__, self._outcomes), map(bool, self._survived)
         nodes, errors = map(texts, self._nodes), map(texts, self._errors)
         columns = count(*self.ids), self._begun, self._ended, outcomes, nodes, errors, survived, self._lsns
         return map(Operation._make, zip(*columns, strict=False))  # the ids do not end
 
-    def successes(self, *, kept: bool) -> Iterator[tuple[float, float]]:
-        """When each acknowledged operation began and ended; with `kept`, only of rows that survived."""
+    def successes(self, *, surviving: bool) -> Iterator[tuple[float, float]]:
+        """When each acknowledged operation began and ended; with `surviving`, only for rows that survived."""
         acknowledged = self._outcomes.translate(_IS_ACKNOWLEDGED)
-        chosen = map(and_, acknowledged, self._survived) if kept else acknowledged
+        chosen = map(and_, acknowledged, self._survived) if surviving else acknowledged
         return compress(zip(self._begun, self._ended, strict=False), chosen)
 
-    def _number(self, text: str | None) -> int:
-        """A number for a text; a server that sends ever new ones gets the same for the rest."""
-        if text not in self._numbers:
-            if len(self._texts) == _MOST_TEXTS:
-                return _MOST_TEXTS - 1
-            self._texts.append(text)
-            self._numbers[text] = len(self._numbers)
-        return self._numbers[text]
+    def _intern(self, text: str | None) -> int:
+        """Intern a string. Once the table is full, all new strings share its last index."""
+        if text not in self._indexes:
+            if len(self._strings) == _MAX_STRINGS:
+                return _MAX_STRINGS - 1
+            self._strings.append(text)
+            self._indexes[text] = len(self._indexes)
+        return self._indexes[text]
 
 
 class Source(StrEnum):
-    """Who says that something happened."""
+    """The component that reported an event."""
 
-    DRILL = "drill"  # haop, which did it
+    DRILL = "drill"  # haop itself caused the event
     RUNTIME = "runtime"
     SERVER = "server"
     GUARD = "guard"
@@ -187,19 +186,18 @@ class Page:
 
     @property
     def served(self) -> bool:
-        """Whether the request succeeded."""
         return self.status is not None and 200 <= self.status < 400
 
 
 @dataclass(frozen=True, slots=True)
 class WriteTarget:
-    """The node that the application reports to write to."""
+    """A sample of the address that the application writes to, from its health page."""
 
     at: float
-    address: str  # host and port, as the application has them
+    address: str  # host and port, as the application reports them
 
 
-Lists = Mapping[int, Sequence[int]]  # the ids of transactions, in lists that have numbers
+Lists = Mapping[int, Sequence[int]]  # list number -> the transaction ids appended to that list
 
 
 @dataclass(slots=True)
@@ -208,26 +206,26 @@ class Ledger:
 
     Attributes:
         old_primary: the primary before the drill.
-        target: the node that the drill breaks; mostly the same.
+        target: the node that gets the fault; usually the old primary.
         fails_over: whether another node was to replace the primary.
-        witnesses: who must have noticed the fault.
-        doubts: why it is not certain that the fault happened as intended.
-        cut_short: why the drill was ended before the cluster had reacted; empty: it was not.
+        witnesses: the sources that must have observed the fault.
+        doubts: reasons why the fault may not have happened as intended.
+        cut_short: why the drill was aborted before the cluster had reacted; empty if it was not.
         fault_at: when the fault began.
         promoted_at: when another node became primary; None if none did.
         redundant_at: when every standby streamed again; None if they did not.
-        ended_at: when the clients were told to stop. What has not succeeded by then has failed until then.
+        ended_at: when the clients were stopped. An outage that has not ended by then is counted up to this time.
         writers: clients that write to whichever server is the primary.
-        transaction_writers: those of them whose writes are transactions; see `transactions`.
+        transaction_writers: the writers that run multi-statement transactions; see `effects`.
         read: what each acknowledged transaction read, by its id.
         lists: the lists that transactions append to, as read back.
-        balances: those of the two accounts that transactions change, as read back.
+        balances: the balances of the two accounts that transactions change, as read back.
         pinned: the client that writes only to the old primary, if that accepts writes.
-        scripts: clients that run statements of the operator; nobody knows which rows they write.
+        scripts: clients that run the operator's SQL; haop does not know which rows they write.
         readers: clients that read from any server.
-        idle: a client that asks no server: its pauses are those of haop itself.
+        idle: a client without a connection: its gaps measure stalls of haop itself.
         unexpected: rows that were read back, and that no client wrote.
-        restoration: what a restore has shown, if the drill is one.
+        restoration: the result of the restore, in a restore drill.
     """
 
     old_primary: str = ""
@@ -257,7 +255,6 @@ class Ledger:
 
     @property
     def begun_at(self) -> float:
-        """When the first client began."""
         return min((log.begun_at for log in self.writers if len(log)), default=self.fault_at)
 
     def acknowledged(self, *, except_by: str | None = None) -> int:
@@ -266,7 +263,7 @@ class Ledger:
         return sum(count for each in answers for node, count in each.items() if not except_by or node != except_by)
 
     def read_back(self, rows: Iterable[int], lists: Lists | None = None, balances: tuple[int, int] = (0, 0)) -> None:
-        """Keep what exists on the new primary once it has replayed all WAL."""
+        """Record the rows, lists and balances found on the new primary after it has replayed all WAL."""
         logs, self.lists, self.balances = [*self.writers, self.pinned], lists or {}, balances
         found = {*rows, *chain.from_iterable(self.lists.values())}
         self.unexpected.extend(row for row in sorted(found) if not any(log.read_back(row) for log in logs))
@@ -274,18 +271,18 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restoration:
-    """A restore during a drill, to a position in the middle of the clients' writes."""
+    """The result of a point-in-time restore to an LSN in the middle of the clients' writes."""
 
     backup: str
     expected: int  # rows that were acknowledged before that position
-    missing: int  # of these
-    surplus: int  # rows that were begun after it
-    damage: str = ""  # of the backup, or of the copy's indexes
-    archive_lag_seconds: float = 0.0  # how much of the newest writes a loss of all nodes would have cost
+    missing: int  # expected rows that the restored copy lacks
+    surplus: int  # restored rows whose write began after that position
+    damage: str = ""  # corruption of the backup or of the restored indexes
+    archive_lag_seconds: float = 0.0  # the span of writes that a loss of all nodes would have cost
 
     @property
     def problems(self) -> Iterator[str]:
-        """Why backups do not keep what they promise."""
+        """The reasons why the restore failed verification."""
         if self.damage:
             yield self.damage
         if self.missing:
@@ -294,30 +291,28 @@ class Restoration:
             yield f"the restored copy has {self.surplus} writes from after the target"
 
 
-# Stores the whole history of a drill, so that it can be judged again: JSON lines, compressed with gzip.
-#
-# The first line has everything but the operations. Then follows each client, and after it a line for each operation:
-# begun, ended, outcome, server, error, whether the row was read back, position in the WAL.
-
-
 def store(path: Path, ledger: Ledger) -> None:
-    """Write the history atomically."""
+    """Write the ledger atomically.
+
+    The first line has everything but the operations. Each client follows with a header line and one line per
+    operation: begun, ended, outcome, server, error, whether the row was read back, LSN.
+    """
     packed = BytesIO()
     with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0) as file:
-        for line in _lines(ledger):
+        for line in _encode(ledger):
             file.write(json.dumps(line, separators=(",", ":")).encode() + b"\n")
-    state_file.replace(path, packed.getvalue(), mode=0o600)  # it has the texts of failed pages
+    state_file.replace(path, packed.getvalue(), mode=0o600)  # contains the bodies of failed pages
 
 
 def load(path: Path) -> Ledger:
-    """The stored history.
+    """Read a stored ledger.
 
     Raises:
-        HaopError: there is none, or it is damaged.
+        HaopError: the file is missing or corrupt.
     """
     try:
         with gzip.open(path, "rt", encoding="utf-8") as file:
-            return _ledger(map(json.loads, file))
+            return _decode(map(json.loads, file))
     except (
         OSError,
         EOFError,
@@ -334,10 +329,10 @@ def load(path: Path) -> Ledger:
         raise HaopError(f"cannot read the drill's history {path}: {reason}") from error
 
 
-def _lines(ledger: Ledger) -> Iterator[Any]:
+def _encode(ledger: Ledger) -> Iterator[Any]:
     yield {
         "schema": SCHEMA,
-        **{name: getattr(ledger, name) for name in _PLAIN},
+        **{name: getattr(ledger, name) for name in _PLAIN_FIELDS},
         "witnesses": ledger.witnesses,
         "moments": [asdict(moment) for moment in ledger.moments],
         "pages": [asdict(page) for page in ledger.pages],
@@ -345,7 +340,7 @@ def _lines(ledger: Ledger) -> Iterator[Any]:
         "lists": ledger.lists,
         "read": ledger.read,
     }
-    for role, logs in _roles(ledger).items():
+    for role, logs in _logs_by_role(ledger).items():
         for log in logs:
             yield {"client": log.client, "role": role, "ids": log.ids, "pace": log.pace}
             for each in log:
@@ -353,7 +348,7 @@ def _lines(ledger: Ledger) -> Iterator[Any]:
                 yield [*times, each.outcome, each.node, each.error, int(each.survived), each.lsn]
 
 
-def _roles(ledger: Ledger) -> dict[str, list[Log]]:
+def _logs_by_role(ledger: Ledger) -> dict[str, list[Log]]:
     rows = [log for log in ledger.writers if log not in ledger.transaction_writers]
     return {
         "writer": rows,
@@ -365,7 +360,7 @@ def _roles(ledger: Ledger) -> dict[str, list[Log]]:
     }
 
 
-def _ledger(lines: Iterator[Any]) -> Ledger:
+def _decode(lines: Iterator[Any]) -> Ledger:
     first = next(lines)
     if first["schema"] != SCHEMA:
         raise ValueError(first["schema"])
@@ -373,14 +368,14 @@ def _ledger(lines: Iterator[Any]) -> Ledger:
         float(first[name])
     ledger = Ledger(
         witnesses=[Source(each) for each in first["witnesses"]],
-        **{name: first[name] for name in _PLAIN},
+        **{name: first[name] for name in _PLAIN_FIELDS},
         moments=[Moment(**{**moment, "source": Source(moment["source"])}) for moment in first["moments"]],
         pages=[Page(**page) for page in first["pages"]],
         write_targets=[WriteTarget(**target) for target in first["write_targets"]],
         lists=_lists(first["lists"]),
         read={int(number): _lists(lists) for number, lists in first["read"].items()},
     )
-    logs: dict[str, list[Log]] = {role: [] for role in _roles(ledger)}
+    logs: dict[str, list[Log]] = {role: [] for role in _logs_by_role(ledger)}
     for line in lines:
         if isinstance(line, dict):
             log = Log(line["client"], first=line["ids"][0], step=line["ids"][1], pace=line["pace"])
@@ -398,58 +393,56 @@ def _ledger(lines: Iterator[Any]) -> Ledger:
 
 
 def _lists(document: dict[str, list[int]]) -> Lists:
-    """JSON has only texts as keys."""
+    """JSON object keys are strings; convert them back to integers."""
     return {int(number): tuple(items) for number, items in document.items()}
 
 
-# Transactions of a drill's clients, and whether their effects are those of transactions. Pure.
-#
-# Each transaction appends its id to two lists, and transfers 1 from one account to another. Lists keep the order, so
-# they show more than rows do: a transaction that was applied twice, in part, or out of order.
-
-
 class Effects(NamedTuple):
-    """The ids of transactions with wrong effects."""
+    """Transaction anomalies: the ids of the affected transactions."""
 
     duplicate: tuple[int, ...] = ()  # twice in a list
     torn: tuple[int, ...] = ()  # in one list, and not in the other
-    reordered: tuple[int, ...] = ()  # not where its client saw it, or before one that had ended when it began
-    unbalanced: int = 0  # how many transfers there are more, or fewer, than transactions
+    reordered: tuple[int, ...] = ()  # moved since its client read it, or ahead of one that committed before it began
+    unbalanced: int = 0  # difference between the number of transfers and of transactions
 
 
 def lists_of(number: int) -> tuple[int, int]:
     """The two lists that a transaction appends to, in the order in which it locks them."""
-    first = number // _SPAN * 3
+    first = number // _IDS_PER_LIST_GROUP * 3
     pairs = tuple(combinations(range(first, first + 3), 2))
-    return pairs[crc32(number.to_bytes(8)) % 3]  # clients have ids at equal distances, and each shall use all pairs
+    return pairs[crc32(number.to_bytes(8)) % 3]  # hashed, since a client's ids have a fixed stride
 
 
 def effects(ledger: Ledger) -> Effects:
-    """Compare what was read back with what the clients were told."""
-    places: defaultdict[int, Counter[int]] = defaultdict(Counter)
+    """Find anomalies: compare the lists and balances read back with the results that the clients received.
+
+    Each transaction appends its id to two lists, and transfers 1 from one account to another. Lists keep their order,
+    so they reveal more than rows do: a transaction that was applied twice, in part, or out of order.
+    """
+    occurrences: defaultdict[int, Counter[int]] = defaultdict(Counter)
     for name, items in ledger.lists.items():
         for item in items:
-            places[item][name] += 1
-    known = {each.id: each for log in ledger.transaction_writers for each in log if each.id in places}
-    moved = {item for name, items in ledger.lists.items() for item in _moved(name, items, known, ledger.read)}
-    duplicate = {item for item, found in places.items() if max(found.values()) > 1}
+            occurrences[item][name] += 1
+    known = {each.id: each for log in ledger.transaction_writers for each in log if each.id in occurrences}
+    reordered = {item for name, items in ledger.lists.items() for item in _reordered(name, items, known, ledger.read)}
+    duplicate = {item for item, found in occurrences.items() if max(found.values()) > 1}
     debit, credit = ledger.balances
     return Effects(
         duplicate=tuple(sorted(duplicate)),
-        torn=tuple(sorted(item for item, found in places.items() if found.keys() != {*lists_of(item)})),
-        reordered=tuple(sorted(moved - duplicate)),
-        unbalanced=min(max(abs(debit + credit), abs(credit - len(places))), _MOST),
+        torn=tuple(sorted(item for item, found in occurrences.items() if found.keys() != {*lists_of(item)})),
+        reordered=tuple(sorted(reordered - duplicate)),
+        unbalanced=min(max(abs(debit + credit), abs(credit - len(occurrences))), _MAX_IMBALANCE),
     )
 
 
-def _moved(name: int, items: Iterable[int], known: dict[int, Operation], read: dict[int, Lists]) -> Iterable[int]:
+def _reordered(name: int, items: Iterable[int], known: dict[int, Operation], read: dict[int, Lists]) -> Iterable[int]:
     items = tuple(items)
-    earliest = math.inf  # when the first of the later ones was acknowledged
-    for place in reversed(range(len(items))):
-        if not (each := known.get(items[place])):
+    earliest = math.inf  # the earliest acknowledgement among the later entries
+    for index in reversed(range(len(items))):
+        if not (each := known.get(items[index])):
             continue
         seen = read.get(each.id, {}).get(name)
-        if earliest < each.begun or (seen is not None and tuple(seen) != items[: place + 1]):
+        if earliest < each.begun or (seen is not None and tuple(seen) != items[: index + 1]):
             yield each.id
         if each.outcome is Outcome.ACKNOWLEDGED:
             earliest = min(earliest, each.ended)

@@ -21,63 +21,63 @@ ENOUGH_WRITES = 20
 class ClientFigures:
     """The figures of one client, from its first success to the end of the drill.
 
-    A client wants to do something at each beat of its pace, also while it waits for an answer. What it wanted at a beat
-    took until the first success of an operation that it began at that beat or later; what never succeeded, until the
-    end of the drill.
+    A client intends one operation at each tick of its pace, even while it is blocked (no coordinated omission). The
+    latency of a tick lasts until the first success of an operation begun at or after that tick, or, if none succeeds,
+    until the end of the drill.
     """
 
     client: str
-    intended: int = 0  # beats
+    intended: int = 0  # the number of ticks
     succeeded: int = 0
     gap_seconds: float = 0.0  # the longest time without a success
-    gap_ended: bool = True  # whether a success ended that time, and not the end of the drill
-    calm_gap_seconds: float | None = None  # the longest before the fault; None if nothing succeeded before it
+    gap_ended: bool = True  # False if the gap lasted until the end of the drill
+    calm_gap_seconds: float | None = None  # the longest gap before the fault; None without a success by then
     wait_p50_seconds: float = 0.0
     wait_p99_seconds: float = 0.0
 
 
-def client_figures(log: Log, *, fault_at: float, until: float, kept: bool = False) -> ClientFigures:
+def client_figures(log: Log, *, fault_at: float, until: float, surviving: bool = False) -> ClientFigures:
     """The figures of a client.
 
     Args:
-        log: its operations.
+        log: the client's operations.
         fault_at: when the fault began.
-        until: the end of the drill; what succeeded later does not count.
-        kept: whether only rows that survived are a success.
+        until: the end of the drill; a later success does not count.
+        surviving: count a write as a success only if its row was read back.
     """
     if not len(log):
         return ClientFigures(client=log.client)
-    waits, succeeded, gap, calm = Counter[int](), 0, 0.0, None
-    beat = last = log.begun_at
-    for begun, ended in log.successes(kept=kept):
+    waits, succeeded, gap, baseline_gap = Counter[int](), 0, 0.0, None
+    tick = last = log.begun_at
+    for begun, ended in log.successes(surviving=surviving):
         if ended > until:
             break
         if succeeded == 0:
-            beat, last = begun, ended
+            tick, last = begun, ended
         succeeded += 1
         gap, last = max(gap, ended - last), ended
         if ended <= fault_at:
-            calm = gap
-        while beat <= begun:
-            waits[int((ended - beat) / _RESOLUTION)] += 1
-            beat += log.pace
-    while beat < until:
-        waits[int((until - beat) / _RESOLUTION)] += 1
-        beat += log.pace
+            baseline_gap = gap
+        while tick <= begun:
+            waits[int((ended - tick) / _RESOLUTION)] += 1
+            tick += log.pace
+    while tick < until:
+        waits[int((until - tick) / _RESOLUTION)] += 1
+        tick += log.pace
     return ClientFigures(
         client=log.client,
         intended=waits.total(),
         succeeded=succeeded,
         gap_seconds=max(gap, until - last),
         gap_ended=gap >= until - last,
-        calm_gap_seconds=calm,
+        calm_gap_seconds=baseline_gap,
         wait_p50_seconds=_percentile(waits, 0.5),
         wait_p99_seconds=_percentile(waits, 0.99),
     )
 
 
 def _percentile(waits: Counter[int], share: float) -> float:
-    """The nearest rank."""
+    """The percentile by the nearest-rank method."""
     left = share * waits.total()
     for wait, count in sorted(waits.items()):
         left -= count
@@ -106,10 +106,10 @@ class Measurement:
     writers: tuple[ClientFigures, ...] = ()
     readers: tuple[ClientFigures, ...] = ()
     scripts: tuple[ClientFigures, ...] = ()  # statements of the operator; not judged, because they may take long
-    pause_seconds: float | None = None  # the longest pause of haop itself
-    doubts: tuple[str, ...] = ()  # why it is not certain that the fault happened as intended
-    cut_short: str = ""  # why the drill was ended before the cluster had reacted
-    effects: Effects = field(default_factory=Effects)  # of transactions
+    pause_seconds: float | None = None  # the longest stall of haop itself
+    doubts: tuple[str, ...] = ()  # reasons why the fault may not have happened as intended
+    cut_short: str = ""  # why the drill was aborted before the cluster had reacted
+    effects: Effects = field(default_factory=Effects)  # transaction anomalies
     restoration: Restoration | None = None  # of a drill that restores a backup
 
     @property
@@ -125,7 +125,7 @@ class Measurement:
 
 def measure(ledger: Ledger) -> Measurement:
     """Compare the acknowledged writes with the rows that were read back."""
-    counts, lost, recovered, late = dict.fromkeys(Outcome, 0), [], [], []
+    counts, lost, recovered, split_brain = dict.fromkeys(Outcome, 0), [], [], []
     before, first = 0, None
     for write in chain.from_iterable([*ledger.writers, ledger.pinned]):
         counts[write.outcome] += 1
@@ -134,9 +134,9 @@ def measure(ledger: Ledger) -> Measurement:
                 recovered.append(write.id)
             continue
         before += write.ended <= ledger.fault_at
-        # Begun before the promotion, a write may still be acknowledged after it.
+        # A write that began before the promotion may still be acknowledged after it.
         if ledger.promoted_at is not None and write.node == ledger.old_primary and write.begun > ledger.promoted_at:
-            late.append(write.id)
+            split_brain.append(write.id)
         if not write.survived:
             lost.append(write.id)
         elif write.ended > ledger.fault_at and write.node != ledger.old_primary:
@@ -159,12 +159,12 @@ def measure(ledger: Ledger) -> Measurement:
         lost=tuple(sorted(lost)),
         recovered=tuple(sorted(recovered)),
         unexpected=tuple(sorted(ledger.unexpected)),
-        old_primary=tuple(sorted(late)),
-        writers=tuple(figures(log, kept=True) for log in ledger.writers),
+        old_primary=tuple(sorted(split_brain)),
+        writers=tuple(figures(log, surviving=True) for log in ledger.writers),
         scripts=tuple(map(figures, ledger.scripts)),
         readers=tuple(figures(log) for log in ledger.readers),
         pause_seconds=figures(ledger.idle).gap_seconds,
-        doubts=(*_unseen(ledger), *ledger.doubts),
+        doubts=(*_unconfirmed_fault(ledger), *ledger.doubts),
         cut_short=ledger.cut_short,
         effects=effects(ledger),
         restoration=ledger.restoration,
@@ -176,14 +176,14 @@ def acknowledged_per_bucket(ledger: Ledger, *, start: float, end: float, buckets
     counts = [0] * buckets
     width = (end - start) / buckets or 1.0
     for log in ledger.writers:
-        for _, ended in log.successes(kept=False):
+        for _, ended in log.successes(surviving=False):
             if start <= ended < end:
                 counts[int((ended - start) / width)] += 1
     return tuple(counts)
 
 
 def _longest_gap(ledger: Ledger) -> float | None:
-    ended = sorted(ended for log in ledger.writers for _, ended in log.successes(kept=True))
+    ended = sorted(ended for log in ledger.writers for _, ended in log.successes(surviving=True))
     return max(map(sub, [*ended[1:], max(ledger.ended_at, ended[-1])], ended)) if ended else None
 
 
@@ -197,15 +197,15 @@ def _read_recovery(readers: Sequence[Log], fault_at: float) -> float | None:
                 failed_at = read.begun if failed_at is None else max(failed_at, read.begun)
     if failed_at is None:
         return 0.0 if reads else None
-    successes = chain.from_iterable(log.successes(kept=False) for log in readers)
-    back_at = min((ended for begun, ended in successes if begun >= failed_at), default=None)
-    return None if back_at is None else back_at - fault_at
+    successes = chain.from_iterable(log.successes(surviving=False) for log in readers)
+    recovered_at = min((ended for begun, ended in successes if begun >= failed_at), default=None)
+    return None if recovered_at is None else recovered_at - fault_at
 
 
 def _interruption(ledger: Ledger, logs: Sequence[Log]) -> float | None:
     """The longest time from a client's first failure to its next success, or to the end; 0.0 if none failed.
 
-    None if no client did anything after the fault.
+    None if no operation ended after the fault.
     """
     longest, number = 0.0, 0
     for log in logs:
@@ -223,8 +223,8 @@ def _interruption(ledger: Ledger, logs: Sequence[Log]) -> float | None:
     return longest if number else None
 
 
-def _unseen(ledger: Ledger) -> tuple[str, ...]:
-    """Who should have noticed the fault and did not."""
+def _unconfirmed_fault(ledger: Ledger) -> tuple[str, ...]:
+    """One reason for each witness that did not observe the fault."""
     seen = {moment.source for moment in ledger.moments if moment.node == ledger.target and moment.at >= ledger.fault_at}
     return tuple(
         f"the fault is not proven: the {each} did not notice it" for each in ledger.witnesses if each not in seen
@@ -241,7 +241,7 @@ class Result(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The word, and the reasons if it is not `passed`."""
+    """The result of a drill, with the reasons unless it passed."""
 
     word: Result
     reasons: tuple[str, ...] = ()
@@ -249,21 +249,21 @@ class Verdict:
 
 def judge(measured: Measurement, objectives: Objectives) -> Verdict:
     """Compare a measurement with the objectives."""
-    wrong, unmeasured = tuple(_wrong(measured, objectives)), tuple(_unmeasured(measured))
-    if wrong and unmeasured:  # what is certain is told, whatever else could not be measured
-        return Verdict(Result.MISSED, (*wrong, *unmeasured))
+    violations, unmeasured = tuple(_violations(measured, objectives)), tuple(_measurement_problems(measured))
+    if violations and unmeasured:  # a proven violation outranks an incomplete measurement
+        return Verdict(Result.MISSED, (*violations, *unmeasured))
     if unmeasured:
         return Verdict(Result.INCONCLUSIVE, unmeasured)
-    slow = tuple(_slow(measured, objectives))
-    # A pause of haop itself makes figures worse, never better.
+    slow = tuple(_missed_recovery_times(measured, objectives))
+    # A stall of haop itself can only make the figures worse.
     pause = measured.pause_seconds or 0.0
-    if slow and not wrong and not tuple(_slow(measured, objectives, less=pause)):
+    if slow and not violations and not tuple(_missed_recovery_times(measured, objectives, less=pause)):
         reason = f"the test clients were paused for {pause:.2f} s, which may be the reason: is this machine overloaded?"
         return Verdict(Result.INCONCLUSIVE, (*slow, reason))
-    return Verdict(Result.MISSED, (*slow, *wrong)) if slow or wrong else Verdict(Result.PASSED)
+    return Verdict(Result.MISSED, (*slow, *violations)) if slow or violations else Verdict(Result.PASSED)
 
 
-def _unmeasured(measured: Measurement) -> Iterator[str]:
+def _measurement_problems(measured: Measurement) -> Iterator[str]:
     if measured.acknowledged_before_fault < ENOUGH_WRITES:
         before = measured.acknowledged_before_fault
         yield f"only {before} writes acknowledged before the fault (minimum {ENOUGH_WRITES})"
@@ -277,8 +277,8 @@ def _unmeasured(measured: Measurement) -> Iterator[str]:
     yield from measured.doubts
 
 
-def _slow(measured: Measurement, objectives: Objectives, *, less: float = 0.0) -> Iterator[str]:
-    """Objectives of time that were missed, also if each figure were shorter by so many seconds."""
+def _missed_recovery_times(measured: Measurement, objectives: Objectives, *, less: float = 0.0) -> Iterator[str]:
+    """The recovery time objectives that were missed, even with `less` seconds subtracted from each figure."""
     write, read = measured.write_recovery_seconds, measured.read_recovery_seconds
     writes_within, reads_within = objectives.write_recovery_seconds, objectives.read_recovery_seconds
     if write is None and not measured.cut_short:
@@ -286,34 +286,34 @@ def _slow(measured: Measurement, objectives: Objectives, *, less: float = 0.0) -
     elif write is not None and write - less > writes_within:
         yield f"writes recovered after {write:.2f} s; the objective is {writes_within:g} s"
     elif (worst := measured.worst_writer) and worst.gap_seconds - less > writes_within:
-        yield f"{_waited(worst, 'write')}; the objective is {writes_within:g} s"
+        yield f"{_describe_gap(worst, 'write')}; the objective is {writes_within:g} s"
     if read is None:
         yield "reads did not recover"
     elif read - less > reads_within:
         yield f"reads recovered after {read:.2f} s; the objective is {reads_within:g} s"
     elif (worst := measured.worst_reader) and worst.gap_seconds - less > reads_within:
-        yield f"{_waited(worst, 'read')}; the objective is {reads_within:g} s"
+        yield f"{_describe_gap(worst, 'read')}; the objective is {reads_within:g} s"
 
 
-def _waited(client: ClientFigures, what: str) -> str:
+def _describe_gap(client: ClientFigures, what: str) -> str:
     end = "" if client.gap_ended else ", until the drill ended"
     return f"{client.client} could not {what} for {client.gap_seconds:.2f} s{end}"
 
 
-def _wrong(measured: Measurement, objectives: Objectives) -> Iterator[str]:
+def _violations(measured: Measurement, objectives: Objectives) -> Iterator[str]:
     if len(measured.lost) > objectives.lost_writes:
         yield f"{len(measured.lost)} acknowledged writes lost; the objective is {objectives.lost_writes}"
     if measured.old_primary:
         yield f"split-brain: the old primary acknowledged {len(measured.old_primary)} writes after the promotion"
     if measured.cut_short:
         yield measured.cut_short
-    yield from _inconsistent(measured.effects)
+    yield from _anomalies(measured.effects)
     yield from measured.restoration.problems if measured.restoration else ()
     if measured.redundancy_seconds is None:
         yield "redundancy was not restored"
 
 
-def _inconsistent(found: Effects) -> Iterator[str]:
+def _anomalies(found: Effects) -> Iterator[str]:
     if found.duplicate:
         yield f"{len(found.duplicate)} transactions took effect twice"
     if found.torn:

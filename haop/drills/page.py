@@ -1,4 +1,4 @@
-"""A report as one HTML file, which needs nothing else: to print, to mail, to keep."""
+"""Renders the report of a run or a suite as one self-contained HTML file."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -14,23 +14,23 @@ from haop.drills.ledger import Ledger, Log
 from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.drills.series import Suite
-from haop.drills.summary import AnomalousRow, remarkable
+from haop.drills.summary import AnomalousRow, anomalous_rows
 from haop.model.text import shortened
 from haop.project import Project, rendering
 
-_SPAN_SECONDS, _MOST_SPANS = 0.05, 400
+_SPAN_SECONDS, _MAX_SPANS = 0.05, 400
 _WIDTH, _HEIGHT = 720.0, 44.0
-_MOST_ROWS = 100
+_MAX_ROWS = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Lane:
-    """What one client had acknowledged in each span of time."""
+    """One client's row in the chart: its acknowledged operations per time bucket."""
 
     name: str
     counts: tuple[int, ...]
     note: str
-    wanted: float = 0.0  # how many the client intended in each span
+    wanted: float = 0.0  # the operations that the client intended per bucket
 
     @property
     def path(self) -> str:
@@ -45,13 +45,13 @@ class Lane:
 
 
 def page_of(project: Project, drill: str) -> Path:
-    """Where the page of a drill is."""
+    """The path of a run's HTML report."""
     return project.state / "drills" / f"{drill}.html"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class View:
-    """What a page shows of one run."""
+    """The template variables for one run."""
 
     report: Report
     headline: str
@@ -62,14 +62,14 @@ class View:
     phases: tuple[summary.Phase, ...]
     advice: tuple[str, ...]
     lanes: tuple[Lane, ...]
-    span: float  # of each count in a lane, in seconds
+    span: float  # the width of a bucket, in seconds
     begun: float  # seconds after the fault
     ended: float
-    rows: tuple[AnomalousRow, ...]  # the first that are not as they should be
+    rows: tuple[AnomalousRow, ...]  # the first anomalous rows
 
     @classmethod
     def of(cls, report: Report, ledger: Ledger | None) -> Self:
-        """The view of a report; without its history, as of earlier versions, it has no lanes."""
+        """Build the view. Without a ledger, which earlier versions did not store, it has no lanes."""
         begun, ended = report.bucket_span
         lanes, span = _lanes(report, ledger, begun, ended) if ledger else ((), _SPAN_SECONDS)
         return cls(
@@ -90,7 +90,6 @@ class View:
 
     @property
     def drill(self) -> Drill:
-        """What was rehearsed."""
         return drills()[self.report.fault]
 
 
@@ -104,7 +103,7 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
 
     Args:
         suite: with at least one run.
-        ledger_of: the history of a run, if it is stored.
+        ledger_of: returns the ledger of a run, or None if it is not stored.
     """
     reports = suite.reports
     views = [View.of(series.worst_run, ledger_of(series.worst_run)) for series in suite.series if series.reports]
@@ -128,9 +127,9 @@ def _page(name: str, **values: object) -> str:
 
 
 def _lanes(report: Report, ledger: Ledger, begun: float, ended: float) -> tuple[tuple[Lane, ...], float]:
-    """A lane for each client, and the length of a span of time."""
+    """A lane for each client, and the width of a bucket in seconds."""
     span = _SPAN_SECONDS
-    while (ended - begun) / span > _MOST_SPANS:
+    while (ended - begun) / span > _MAX_SPANS:
         span *= 2
     number = int((ended - begun) / span) + 1
     start = ledger.fault_at + begun
@@ -142,14 +141,14 @@ def _lanes(report: Report, ledger: Ledger, begun: float, ended: float) -> tuple[
     def counts(times: Iterable[float]) -> tuple[int, ...]:
         found = [0] * number
         for time in times:
-            if 0 <= (place := int((time - start) / span)) < number:
-                found[place] += 1
+            if 0 <= (index := int((time - start) / span)) < number:
+                found[index] += 1
         return tuple(found)
 
     def lane(log: Log) -> Lane:
         figures = clients[log.client]
         note = f"{figures.succeeded:,} of {figures.intended:,} intended; longest gap {summary.gap(figures)}"
-        return Lane(log.client, counts(ended for _, ended in log.successes(kept=False)), note, span / log.pace)
+        return Lane(log.client, counts(ended for _, ended in log.successes(surviving=False)), note, span / log.pace)
 
     lanes = [lane(log) for log in (*ledger.writers, *ledger.scripts, *ledger.readers)]
     for write, name in ((False, "read page"), (True, "write page")):
@@ -160,5 +159,5 @@ def _lanes(report: Report, ledger: Ledger, begun: float, ended: float) -> tuple[
 
 
 def _rows(ledger: Ledger, report: Report) -> tuple[AnomalousRow, ...]:
-    found = remarkable(ledger, report.measured)
-    return tuple(islice((row for row in found if row.kind != "recovered"), _MOST_ROWS))
+    found = anomalous_rows(ledger, report.measured)
+    return tuple(islice((row for row in found if row.kind != "recovered"), _MAX_ROWS))

@@ -1,4 +1,4 @@
-"""Before a drill: what it must not interrupt, whose connections it ends, and how long it is expected to take."""
+"""Checks before a drill (production, running backups, long transactions, free connections), and time estimates."""
 
 import sys
 from collections.abc import Collection, Iterable, Sequence
@@ -18,19 +18,19 @@ from haop.postgres.connection import Login, connected, query
 from haop.project import Project
 
 _LONGEST_TRANSACTION_SECONDS = 60.0
-_SPARE_CONNECTIONS = 5  # clients that connect again may be counted twice for a moment
+_SPARE_CONNECTIONS = 5  # a reconnecting client may briefly hold two slots
 
-# Of a failover, in seconds, at best, usually, and at worst; benchmarks/README.md has the measurements.
-_NOTICED = (0.0, 0.05, 0.5)  # a process that has ended
-_MISSED = (1.6, 2.0, 3.0)  # a server that does not answer: the guard asks three times
-_REPLACED = {"local": (0.05, 0.15, 0.7), "compose": (0.1, 0.25, 1.5)}  # fence, promote, connect again
-_TOLD = (0.5, 1.5, 4.0)  # Patroni, once it knows that the primary's container has ended
-_USUAL_SECONDS = {"local": 7.0, "compose": 12.0, "hosts": 40.0}  # of a drill that has not been run here
-_RECENT = 5
+# Phases of a failover in seconds: best, typical, worst. benchmarks/README.md has the measurements.
+_DETECT_EXIT = (0.0, 0.05, 0.5)  # the guard detects that the process has exited
+_DETECT_HANG = (1.6, 2.0, 3.0)  # a server that hangs: the guard probes it three times
+_FAILOVER = {"local": (0.05, 0.15, 0.7), "compose": (0.1, 0.25, 1.5)}  # fence, promote, reconnect
+_WATCHER_FAILOVER = (0.5, 1.5, 4.0)  # Patroni, when the watcher reports that the primary's container has exited
+_DEFAULT_SECONDS = {"local": 7.0, "compose": 12.0, "hosts": 40.0}  # default for a drill without earlier runs
+_RECENT_RUNS = 5
 
 
-class Clients(NamedTuple):
-    """Sessions with the same role and the same name of an application, which clients choose themselves."""
+class _SessionGroup(NamedTuple):
+    """Sessions grouped by role and application_name; clients choose the latter freely."""
 
     role: str
     application: str
@@ -38,13 +38,13 @@ class Clients(NamedTuple):
     transaction_seconds: float  # how long the oldest transaction has been running
 
 
-def clients(endpoint: Endpoint, admin: Login, *, without: Collection[str]) -> tuple[Clients, ...]:
-    """Sessions of other roles, most first."""
+def _sessions(endpoint: Endpoint, admin: Login, *, without: Collection[str]) -> tuple[_SessionGroup, ...]:
+    """The sessions of all roles except `without`, largest group first."""
     with connected(endpoint, admin) as connection:
-        return tuple(map(Clients._make, connection.execute(query("drills/clients"), [list(without)])))
+        return tuple(map(_SessionGroup._make, connection.execute(query("drills/clients"), [list(without)])))
 
 
-def backups(endpoint: Endpoint, admin: Login) -> int:
+def _count_base_backups(endpoint: Endpoint, admin: Login) -> int:
     """How many base backups are being taken from a server."""
     with connected(endpoint, admin) as connection:
         found = connection.execute("SELECT count(*) FROM pg_stat_progress_basebackup").fetchone()
@@ -52,10 +52,10 @@ def backups(endpoint: Endpoint, admin: Login) -> int:
 
 
 def require_permission(cluster: Cluster, *, given: bool) -> None:
-    """Refuse a production cluster, unless the operator has said that it is meant.
+    """Refuse a production cluster unless the operator passed --allow-production.
 
     Raises:
-        Refused: it was not said.
+        Refused: the flag is missing.
     """
     spec = cluster.project.spec
     if spec.environment != "production" or given:
@@ -68,15 +68,15 @@ def require_permission(cluster: Cluster, *, given: bool) -> None:
 
 
 def require_idle(cluster: Cluster, primary: str) -> None:
-    """Refuse while something runs that would have to start again.
+    """Refuse while work is in progress that the drill would abort.
 
     Raises:
-        NoPrimary: a base backup, or a long transaction.
+        NoPrimary: a base backup or a long transaction is running.
     """
     endpoint, accounts = cluster.runtime.endpoint(primary), cluster.accounts
-    if backups(endpoint, accounts.admin):
+    if _count_base_backups(endpoint, accounts.admin):
         raise NoPrimary(f"drill not started: a base backup of {primary} is running", hint="wait until it has ended")
-    for each in _others(cluster, primary):
+    for each in _application_sessions(cluster, primary):
         if each.transaction_seconds > _LONGEST_TRANSACTION_SECONDS:
             raise NoPrimary(
                 f"drill not started: a transaction of {_name(each)} has been running "
@@ -100,8 +100,8 @@ def require_connections(cluster: Cluster, primary: str, wanted: int) -> None:
 
 
 def connected_clients(cluster: Cluster, primary: str) -> str:
-    """Who is connected to the primary, in a sentence."""
-    found = _others(cluster, primary)
+    """A sentence that lists the sessions on the primary."""
+    found = _application_sessions(cluster, primary)
     if not found:
         return f"No client is connected to {primary}."
     each = ", ".join(f"{one.number} as {_name(one)}" for one in found[:5])
@@ -109,56 +109,56 @@ def connected_clients(cluster: Cluster, primary: str) -> str:
     return f"Connected to {primary}: {each}{more}."
 
 
-def _others(cluster: Cluster, primary: str) -> tuple[Clients, ...]:
+def _application_sessions(cluster: Cluster, primary: str) -> tuple[_SessionGroup, ...]:
     accounts = cluster.accounts
     own = set(accounts.own_roles) - {accounts.admin.user}
-    return clients(cluster.runtime.endpoint(primary), accounts.admin, without=own)
+    return _sessions(cluster.runtime.endpoint(primary), accounts.admin, without=own)
 
 
-def _name(each: Clients) -> str:
-    """Both texts are others'."""
+def _name(each: _SessionGroup) -> str:
+    """Role and application_name are untrusted input, so both are sanitised."""
     return f"{one_line(each.role)} ({one_line(shortened(each.application, 60)) or 'unnamed'})"
 
 
 def expected(cluster: Cluster, drill: Drill, *, guarded: bool) -> Expected:
-    """For one drill on this cluster, as it is configured now."""
+    """Estimate the write outage of a drill from the cluster's configuration."""
     band = None
     if drill.fails_over and drill.predictable:
         if cluster.project.spec.hosts:
-            is_told = cluster.project.spec.hosts.watch and not drill.hangs
-            band = _TOLD if is_told else _elected(PACES[cluster.project.spec.hosts.pace])
+            watcher_reports = cluster.project.spec.hosts.watch and not drill.hangs
+            band = _WATCHER_FAILOVER if watcher_reports else _election_time(PACES[cluster.project.spec.hosts.pace])
         else:
-            noticed = _noticed(cluster.project, drill) if guarded else (0.0, 0.0, 0.0)
-            best, usual, worst = map(sum, zip(noticed, _REPLACED[cluster.project.spec.runtime], strict=True))
+            detection = _detection_time(cluster.project, drill) if guarded else (0.0, 0.0, 0.0)
+            best, usual, worst = map(sum, zip(detection, _FAILOVER[cluster.project.spec.runtime], strict=True))
             band = best, usual, worst
-    calm = next((each for each in history.history(cluster.project).reports if each.fault == "null"), None)
-    writer = calm.measured.worst_writer if calm else None
+    null_run = next((each for each in history.history(cluster.project).reports if each.fault == "null"), None)
+    writer = null_run.measured.worst_writer if null_run else None
     return Expected(band, writer.gap_seconds if writer else None)
 
 
-def _noticed(project: Project, drill: Drill) -> tuple[float, float, float]:
-    """By the guard. Only Linux shows it that a container is frozen; else that is silence."""
+def _detection_time(project: Project, drill: Drill) -> tuple[float, float, float]:
+    """The guard's detection time. It can see that a container is frozen only on Linux; elsewhere probes time out."""
     if not drill.hangs:
-        return _NOTICED
+        return _DETECT_EXIT
     if drill.freezes and (sys.platform == "linux" or not project.spec.deployment.in_containers):
-        best, usual, worst = (project.spec.guard.stopped_after_seconds + seconds for seconds in _NOTICED)
+        best, usual, worst = (project.spec.guard.stopped_after_seconds + seconds for seconds in _DETECT_EXIT)
         return best, usual, worst
-    return _MISSED
+    return _DETECT_HANG
 
 
-def _elected(pace: Pace) -> tuple[float, float, float]:
-    """Patroni's election: the leader's key ends so long after its last renewal, and then a standby has to notice."""
+def _election_time(pace: Pace) -> tuple[float, float, float]:
+    """Patroni's failover time: the leader key expires `ttl` after its last renewal, and a standby must notice."""
     return float(pace.ttl - pace.loop_wait), float(pace.ttl), float(pace.ttl + pace.loop_wait)
 
 
 def duration(project: Project, drills: Sequence[Drill], repeat: int) -> float:
-    """How many seconds these drills will take, by the last ones of their kind in this project."""
+    """Estimate how many seconds these drills take, from their recent runs in this project."""
     reports = history.history(project).reports
-    usual = _USUAL_SECONDS[project.spec.runtime]
-    each = (_usual(drill, reports) or usual for drill in drills)
+    usual = _DEFAULT_SECONDS[project.spec.runtime]
+    each = (_median_duration(drill, reports) or usual for drill in drills)
     return repeat * (sum(each) + len(drills) * SETTLED_SECONDS) - SETTLED_SECONDS
 
 
-def _usual(drill: Drill, reports: Iterable[Report]) -> float | None:
+def _median_duration(drill: Drill, reports: Iterable[Report]) -> float | None:
     took = [each.took_seconds for each in reports if each.fault == drill.name and each.took_seconds]
-    return median(took[:_RECENT]) if took else None
+    return median(took[:_RECENT_RUNS]) if took else None

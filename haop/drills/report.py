@@ -1,4 +1,4 @@
-"""The report of a drill: stored as JSON, and shown on the command line."""
+"""The report of a drill: builds it from a finished run, with the application's figures, and stores it as JSON."""
 
 import json
 from collections.abc import Collection, Sequence
@@ -22,7 +22,7 @@ from haop.model.server import Server, version
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
-# An application that recovers within so long after its database needs no explanation.
+# If the application recovers within this time after the database, the report names no cause.
 _LAG_SECONDS = 1.0
 _CAUSES = {
     "it cannot resolve the host name of a node (DNS)": (
@@ -38,12 +38,12 @@ _CAUSES = {
 
 SCHEMA = "haop.drill.failover/1"
 BUCKETS = 60
-_MOST_CLIENTS = 10  # in the timeline
+_MAX_CLIENTS = 10  # in the timeline
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Application:
-    """What users of the application saw. None: not measured, because it failed or no such page was requested."""
+    """Figures of the application's pages. None: the page never recovered, or was not requested."""
 
     reads: int
     failed_reads: int
@@ -51,13 +51,13 @@ class Application:
     writes: int
     failed_writes: int
     write_recovery_seconds: float | None
-    longest_write_gap_seconds: float | None  # without a successful one; it may last until the end
+    longest_write_gap_seconds: float | None  # without a successful write page; may last until the end
     slowest_seconds: float
     cause: str | None  # why its writes recovered late; None: they did not
 
     @property
     def summary(self) -> str:
-        """Its writes in a phrase, for the audit trail."""
+        """The recovery of write pages, for the audit trail."""
         if not self.writes:
             return ""
         recovered = self.write_recovery_seconds
@@ -77,11 +77,11 @@ def measure_pages(ledger: Ledger, *, database_seconds: float | None, old: Collec
     fault_at = ledger.fault_at
     kinds = {write: [page for page in ledger.pages if page.write is write] for write in (False, True)}
     reads, writes = kinds[False], kinds[True]
-    recovered = _recovery(writes, fault_at, quiet=not ledger.fails_over)
+    recovered = _recovery(writes, fault_at, zero_without_failure=not ledger.fails_over)
     return Application(
         reads=len(reads),
         failed_reads=sum(not page.served for page in reads),
-        read_recovery_seconds=_recovery(reads, fault_at, quiet=True),
+        read_recovery_seconds=_recovery(reads, fault_at, zero_without_failure=True),
         writes=len(writes),
         failed_writes=sum(not page.served for page in writes),
         write_recovery_seconds=recovered,
@@ -93,11 +93,11 @@ def measure_pages(ledger: Ledger, *, database_seconds: float | None, old: Collec
     )
 
 
-def _recovery(pages: Sequence[Page], fault_at: float, *, quiet: bool) -> float | None:
-    """Seconds until the first successful page after the last failed one; if none failed and `quiet`, 0.0."""
+def _recovery(pages: Sequence[Page], fault_at: float, *, zero_without_failure: bool) -> float | None:
+    """Seconds until the first successful page after the last failed one; optionally 0.0 if none failed."""
     after = [page for page in pages if page.ended >= fault_at]
     failed = [page.begun for page in after if not page.served]
-    if not failed and quiet:
+    if not failed and zero_without_failure:
         return 0.0 if after else None
     since = max(failed, default=fault_at)
     return min((page.ended - fault_at for page in after if page.served and page.begun > since), default=None)
@@ -118,11 +118,13 @@ def _cause(
         return "its connections stay on the old primary, which is read-only (25006)"
     late = (page for page in ledger.pages if page.write and not page.served and page.ended > since)
     errors = " ".join(page.error.lower() for page in late)
-    return next((cause for cause, signs in _CAUSES.items() if any(sign in errors for sign in signs)), "unknown")
+    return next(
+        (cause for cause, patterns in _CAUSES.items() if any(pattern in errors for pattern in patterns)), "unknown"
+    )
 
 
 class Promoter(StrEnum):
-    """Who moved the primary role."""
+    """The component that promoted the new primary."""
 
     DRILL = "haop drill"
     GUARD = "guard"
@@ -143,14 +145,14 @@ NOTES = {
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """What could be expected before the drill. None: unknown."""
+    """Estimates made before the drill. None: unknown."""
 
     write_recovery_seconds: tuple[float, float, float] | None = None  # at best, usually, at worst
-    null_gap_seconds: float | None = None  # the longest gap of a writer in the last drill that broke nothing
+    null_gap_seconds: float | None = None  # the longest gap of a writer in the last null drill
 
 
 class Run(Protocol):
-    """What the report needs from a finished drill."""
+    """The attributes of a finished `DrillRun` that the report needs."""
 
     drill: Drill
     began_at: datetime
@@ -164,11 +166,11 @@ class Run(Protocol):
 
     @property
     def id(self) -> str:
-        """The name of its files."""
+        """The stem of the run's file names."""
 
     @property
     def objectives(self) -> Objectives:
-        """What the drill is judged by."""
+        """The objectives that apply to this drill."""
 
 
 class Event(NamedTuple):
@@ -177,7 +179,7 @@ class Event(NamedTuple):
     seconds: float  # after the fault
     event: str
     node: str | None = None
-    source: str | None = None  # who says so; None in reports of earlier versions
+    source: str | None = None  # a `Source`, or "clients"; None in reports of earlier versions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -203,7 +205,7 @@ class Report:
     # Reports of earlier versions do not have these.
     occasion: Occasion = field(default_factory=Occasion)
     expected: Expected = field(default_factory=Expected)
-    took_seconds: float | None = None  # from the check to the report
+    took_seconds: float | None = None  # from the health check to the report
 
     @property
     def summary(self) -> str:
@@ -267,7 +269,7 @@ class Report:
 
 
 def compile_report(run: Run) -> Report:
-    """Measure and judge a finished drill; stores the report under `.haop/drills/`, beside the whole history."""
+    """Measure and judge a finished drill, and store its report and ledger under `.haop/drills/`."""
     ledger, folder = run.ledger, run.cluster.project.state / "drills"
     start, end, fault_at = ledger.begun_at, ledger.ended_at, ledger.fault_at
     measured, promoter = measure(ledger), _promoter(run)
@@ -319,10 +321,10 @@ def _events(run: Run, measured: Measurement) -> tuple[Event, ...]:
     if run.ledger.fails_over and measured.write_recovery_seconds is not None:
         recovered = measured.write_recovery_seconds
         events.append(Event(recovered, "first surviving write", run.stage.new_primary, "clients"))
-        for log in run.ledger.writers[:_MOST_CLIENTS]:
-            successes = (ended - fault_at for _, ended in log.successes(kept=True))
-            if (again := next((at for at in successes if at >= recovered), None)) is not None:
-                events.append(Event(again, f"{log.client} writes again", run.stage.new_primary, "clients"))
+        for log in run.ledger.writers[:_MAX_CLIENTS]:
+            successes = (ended - fault_at for _, ended in log.successes(surviving=True))
+            if (resumed := next((at for at in successes if at >= recovered), None)) is not None:
+                events.append(Event(resumed, f"{log.client} writes again", run.stage.new_primary, "clients"))
     if measured.redundancy_seconds is not None:
         events.append(Event(measured.redundancy_seconds, "every standby streams", None, "drill"))
     return tuple(sorted(events, key=lambda event: event.seconds))

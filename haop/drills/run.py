@@ -1,4 +1,4 @@
-"""One run of a drill: breaks or changes the cluster under load, and measures what the clients see."""
+"""Runs drills: `DrillRun` injects one fault under load and measures it; `Plan` repeats and orders several runs."""
 
 import random
 import sys
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from haop.model.server import Server
 
 WARM_UP_SECONDS = 1.0
-_SLOW_START_SECONDS = 3.0  # what a busy machine gets beyond the warm-up
+_SLOW_START_SECONDS = 3.0  # extra warm-up time for a busy machine
 COOL_DOWN_SECONDS = 0.5
-_PROOF_SECONDS = 5.0
+_CONFIRM_SECONDS = 5.0
 _SCRIPT_SECONDS = 15.0
 
 STEADY_SECONDS = 60.0
@@ -62,32 +62,31 @@ class DrillRun:
         self.pages = Pages(self.ledger, pages) if pages else None
 
     def run(self) -> Report:
-        """Break something, wait for the reaction, restore redundancy, read the rows back, judge.
+        """Inject the fault, wait for the reaction, restore redundancy, read the rows back, and judge.
 
         Raises:
             NoPrimary: the cluster is not healthy; nothing was changed.
         """
-        self.began_at = SYSTEM_CLOCK.now()  # the operator may have thought about it
+        self.began_at = SYSTEM_CLOCK.now()  # excludes the time at the confirmation prompt
         with self.progress.step("check that the cluster is healthy"):
             self.require_steady_state()
         with audited(self.cluster.project, f"drill {self.drill.command}", node=self.ledger.target) as outcome:
-            with self.recorded() as record:
+            with self.intent_record() as record:
                 with self.ledger_table(), self.clients():
                     self.warm_up()
-                    with self.limited(), self.broken(record):
+                    with self.outage_limit(), self.fault_injected(record):
                         self.react()
                         if self.ledger.fails_over:  # while the old primary is still out of reach
                             self.settle()
                     if not self.ledger.fails_over:
-                        with self.limited():
+                        with self.outage_limit():
                             self.settle()
                     with self.progress.step("restore redundancy"):
-                        self.stage.restore_redundancy(kept=self.drill.keeps_standbys)
+                        self.stage.restore_redundancy(standbys_unaffected=self.drill.keeps_standbys)
                         time.sleep(scaled(COOL_DOWN_SECONDS))
-                saved = (
-                    "" if self.stage.guarded else self.cluster.engine.save_discarded_wal()
-                )  # the guard does that itself
-                self.add_phases()
+                # A running guard saves the discarded WAL itself.
+                saved = "" if self.stage.guarded else self.cluster.engine.save_discarded_wal()
+                self.add_guard_phases()
                 report = compile_report(self)
                 page = run_page(report, self.ledger, history.collect(self.cluster.project, report))
                 state_file.replace(page_of(self.cluster.project, report.id), page)
@@ -96,12 +95,12 @@ class DrillRun:
 
     @property
     def id(self) -> str:
-        """The name of its files."""
+        """The stem of the run's file names."""
         return f"{self.began_at:%Y%m%dT%H%M%S}-{self.drill.command.replace(' ', '-')}"
 
     @property
     def objectives(self) -> Objectives:
-        """What the drill is judged by. If every node was down, reads may take as long as writes, by default."""
+        """The objectives for this drill. If all nodes go down, reads may by default take as long as writes."""
         asked = self.cluster.project.spec.objectives
         found = asked.of(self.drill.name)
         if self.drill.name in asked.by_drill or not self.drill.ends_all:
@@ -133,8 +132,8 @@ class DrillRun:
         self.expected = expected(self.cluster, self.drill, guarded=self.stage.guarded)
 
     @contextmanager
-    def limited(self) -> Iterator[None]:
-        """Repair the cluster at once if clients cannot write for as long as the operator allows."""
+    def outage_limit(self) -> Iterator[None]:
+        """Abort the drill and repair the cluster if the write outage exceeds --max-outage."""
         try:
             yield
         except OutageTooLong as error:
@@ -143,8 +142,8 @@ class DrillRun:
             self.stage.repair()
 
     @contextmanager
-    def recorded(self) -> Iterator[intent.Intent]:
-        """The record of the open drill: written before any change, removed once nothing needs cleaning up."""
+    def intent_record(self) -> Iterator[intent.Intent]:
+        """Write the intent record before any change, and remove it once nothing needs cleaning up."""
         record = intent.begin(self.cluster.project, f"drill {self.drill.command}", self.ledger.old_primary)
         try:
             yield record
@@ -159,7 +158,7 @@ class DrillRun:
 
     @contextmanager
     def ledger_table(self) -> Iterator[None]:
-        """The clients' table: on every node before they start, and read back after they have ended."""
+        """Create the clients' tables on every node before they start, and read them back after they stop."""
         engine, runtime, spec = self.cluster.engine, self.cluster.runtime, self.cluster.project.spec
         with self.progress.step("create the drill's table on every node"):
             made = queries.make_ledger(
@@ -174,7 +173,7 @@ class DrillRun:
         """Run the clients and the observer."""
         login, reconnects = self.cluster.accounts.application, self.drill.reconnects
         network = self.stage.network if self.drill.through_network else None
-        # By default a thread may keep the interpreter for 5 ms, which is a client's whole pace.
+        # By default a thread may hold the GIL for 5 ms, which is a client's whole interval.
         before = sys.getswitchinterval()
         sys.setswitchinterval(0.0005)
         try:
@@ -206,9 +205,9 @@ class DrillRun:
                     raise Refused(f"{log.client} fails: {late}", hint="correct the file of --sql")
             if self.pages:
                 self.pages.require()
-            before = self.written()
+            before = self.rows_written()
             time.sleep(scaled(WARM_UP_SECONDS))
-            self.require_load((self.written() - before) / scaled(WARM_UP_SECONDS))
+            self.require_load((self.rows_written() - before) / scaled(WARM_UP_SECONDS))
             with suppress(DeadlineExceeded):  # the verdict then says that there were too few
                 wait_until(
                     lambda: self.ledger.acknowledged() >= ENOUGH_WRITES,
@@ -217,12 +216,12 @@ class DrillRun:
                     waiting_for="enough writes",
                 )
 
-    def written(self) -> int:
+    def rows_written(self) -> int:
         """How many single rows were acknowledged so far."""
         return sum(log.answers.total() for log in self.ledger.writers if log not in self.ledger.transaction_writers)
 
     def require_load(self, per_second: float) -> None:
-        """Doubt the drill if the operator asked for more load than there was in the second before the fault."""
+        """Mark the drill inconclusive if the clients reached less than half of the requested rate before the fault."""
         load = self.options.load
         wanted = load.writers / load.pace
         asked = (load.writers, load.pace) != (DEFAULT_LOAD.writers, DEFAULT_LOAD.pace)
@@ -233,10 +232,10 @@ class DrillRun:
             )
 
     @contextmanager
-    def broken(self, record: intent.Intent) -> Iterator[None]:
-        """Break something while the context is open; what would last is undone at its end.
+    def fault_injected(self, record: intent.Intent) -> Iterator[None]:
+        """Inject the fault, and undo its lasting effects when the context exits.
 
-        The record stays until the drill has restored redundancy: a killed node is not repaired when this context ends.
+        The intent record stays until redundancy is restored: a killed node is still down when this context exits.
         Ctrl-C takes effect only after the fault: Docker completes a request even if its client has gone, so a pause
         could start after it was undone, and stay.
         """
@@ -246,29 +245,29 @@ class DrillRun:
             with defer_signals():
                 self.drill.inject(self.stage)
             self.stage.note(self.drill.name, self.ledger.target, at=self.ledger.fault_at)
-            self.prove()
+            self.confirm_fault()
             yield
         finally:
             self.stage.until_undone.close()
             self.drill.undo(self.stage)
 
-    def prove(self) -> None:
-        """Record what the runtime, say, knows of the fault. Docker may need a moment to notice it."""
+    def confirm_fault(self) -> None:
+        """Record the evidence of the fault from a witness such as the runtime. Docker may report it with a delay."""
         if source := next((each for each in self.drill.witnesses if each is not Source.OBSERVER), None):
             with suppress(DeadlineExceeded):
                 proof = wait_until(
-                    lambda: self.drill.proof(self.stage), deadline=_PROOF_SECONDS, pause=0.01, waiting_for="the fault"
+                    lambda: self.drill.proof(self.stage), deadline=_CONFIRM_SECONDS, pause=0.01, waiting_for="the fault"
                 )
                 self.stage.note(proof, self.ledger.target, source=source)
 
     def react(self) -> None:
-        """Wait for the cluster's reaction, or do what the drill is about."""
-        promotion = f"; wait for {who}" if (who := self.stage.promoter) else "; fence it, promote a standby"
+        """Wait for the cluster's reaction, or perform the planned operation."""
+        promotion = f"; wait for {promoter}" if (promoter := self.stage.promoter) else "; fence it, promote a standby"
         with self.progress.step(f"{self.drill.name} {self.ledger.target}{promotion if self.drill.fails_over else ''}"):
             self.drill.react(self.stage)
 
     def settle(self) -> None:
-        """Wait until clients write again, and watch them for a moment."""
+        """Wait until writes and pages succeed again, then keep the load running for the cool-down."""
         self.stage.await_writes("writes to be acknowledged again")
         if self.pages:
             with self.progress.step("wait for the application's pages"):
@@ -284,8 +283,8 @@ class DrillRun:
             database = self.cluster.project.spec.database
             self.ledger.read_back(*queries.read_ledger(endpoint, self.cluster.accounts.admin, database))
 
-    def add_phases(self) -> None:
-        """Add what the guard did, by its own account, and a promotion that the drill did not wait for."""
+    def add_guard_phases(self) -> None:
+        """Add the guard's phases from the audit trail, and any promotion that the drill did not wait for."""
         for event in self.cluster.project.events(self.began_at):
             for phase in event.phases or ():
                 self.stage.note(phase["event"], phase["node"], at=phase["at"], source=Source.GUARD)
@@ -317,43 +316,45 @@ class Plan:
         return Suite(series=series, unavailable=self.unavailable, seed=self.seed, stopped=stopped)
 
     def run(self, cluster: Cluster, progress: Progress) -> Iterator[Report]:
-        """Run them; each starts once the cluster is healthy again.
+        """Run the drills; each starts once the cluster is healthy again.
 
         Raises:
-            NoPrimary: it was not healthy again within a minute; the next drill was not started.
+            NoPrimary: the cluster did not recover within a minute; the next drill was not started.
         """
-        chance = None if self.seed is None else random.Random(self.seed)  # noqa: S311 - not a secret
+        rng = None if self.seed is None else random.Random(self.seed)  # noqa: S311 - not a secret
         total = self.repeat * len(self.drills)
         for number in range(total):
             if number % len(self.drills) == 0:
                 queue = [*self.drills]
-                if chance:
-                    chance.shuffle(queue)
+                if rng:
+                    rng.shuffle(queue)
             if number:
-                time.sleep(scaled(SETTLED_SECONDS))  # each begins in calm
+                time.sleep(scaled(SETTLED_SECONDS))  # let the cluster settle between drills
                 with suppress(DeadlineExceeded):  # the drill's own check reports the reason
                     wait_until(
-                        lambda: _steady(cluster), deadline=STEADY_SECONDS, pause=0.1, waiting_for="a healthy cluster"
+                        lambda: _is_healthy(cluster),
+                        deadline=STEADY_SECONDS,
+                        pause=0.1,
+                        waiting_for="a healthy cluster",
                     )
             drill = queue.pop(0)
-            if chance:
-                time.sleep(chance.random())
+            if rng:
+                time.sleep(rng.random())
             with progress.step(f"drill {number + 1} of {total}: {drill.name}") as show:
-                report = DrillRun(cluster, drill, _Details(show), self.options).run()
+                report = DrillRun(cluster, drill, _NestedProgress(show), self.options).run()
             yield report
 
 
-def _steady(cluster: Cluster) -> bool:
+def _is_healthy(cluster: Cluster) -> bool:
     return status.blocking_finding(cluster, status.observe(cluster)) is None
 
 
-class _Details:
+class _NestedProgress:
     """Shows the steps of a drill as details of one step."""
 
     def __init__(self, show: Callable[[str], None]) -> None:
         self._show = show
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
-        """Show that the step begins."""
         self._show(title)
         return nullcontext(self._show)

@@ -39,9 +39,9 @@ def spread(figures: Sequence[float | None]) -> Spread:
     return Spread(rank(0.5), rank(0.95), rank(1))
 
 
-def worst(words: Sequence[Result]) -> Result:
+def worst(results: Sequence[Result]) -> Result:
     """The worst verdict: `missed` before `inconclusive`, because it is certain."""
-    return next((word for word in (Result.MISSED, Result.INCONCLUSIVE) if word in words), Result.PASSED)
+    return next((result for result in (Result.MISSED, Result.INCONCLUSIVE) if result in results), Result.PASSED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +60,7 @@ class Series:
 
     @property
     def worst(self) -> Result:
-        """The worst verdict. A run that is missing could not be measured."""
+        """The worst verdict; a missing run counts as inconclusive."""
         missing = [Result.INCONCLUSIVE] * (self.wanted - len(self.reports))
         return worst([*(report.verdict.word for report in self.reports), *missing])
 
@@ -69,7 +69,7 @@ class Series:
         """Of the runs with the worst verdict, the one whose writes failed longest."""
         found = worst([report.verdict.word for report in self.reports])
         runs = [report for report in self.reports if report.verdict.word is found]
-        return max(runs, key=lambda report: _or_endless(report.measured.write_recovery_seconds))
+        return max(runs, key=lambda report: _or_infinity(report.measured.write_recovery_seconds))
 
     def spread(self, figure: str) -> Spread:
         """The spread of one of `FIGURES`."""
@@ -101,24 +101,21 @@ class Suite:
 
     @property
     def reports(self) -> tuple[Report, ...]:
-        """All runs."""
         return tuple(report for each in self.series for report in each.reports)
 
     @property
     def subject(self) -> "Report | Series | Suite":
-        """What there is to show: one run, the runs of one drill, or all of this."""
-        alone = self.series[0] if len(self.series) == 1 else None
-        if not alone or self.unavailable:
+        """The object to display: the only report, the only series, or the whole suite."""
+        only = self.series[0] if len(self.series) == 1 else None
+        if not only or self.unavailable:
             return self
-        return alone.reports[0] if alone.wanted == len(alone.reports) == 1 else alone
+        return only.reports[0] if only.wanted == len(only.reports) == 1 else only
 
     @property
     def worst(self) -> Result:
-        """The worst verdict."""
         return worst([each.worst for each in self.series])
 
     def document(self) -> dict[str, Any]:
-        """The suite as JSON."""
         return {
             "schema": SUITE_SCHEMA,
             "verdict": str(self.worst),
@@ -129,7 +126,7 @@ class Suite:
         }
 
 
-def _or_endless(seconds: float | None) -> float:
+def _or_infinity(seconds: float | None) -> float:
     return math.inf if seconds is None else seconds
 
 

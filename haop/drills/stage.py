@@ -1,4 +1,4 @@
-"""The cluster while a drill runs: what the drill does to it, and how it recovers."""
+"""The context of a running drill: access to the cluster, an observer of node roles, and a fault-injecting proxy."""
 
 import asyncio
 import threading
@@ -26,24 +26,24 @@ from haop.system.progress import UNSEEN
 from haop.system.waiting import wait_until
 
 T = TypeVar("T")
-_LOOK_SECONDS = 0.05
+_OUTAGE_CHECK_SECONDS = 0.05
 
-PAUSE_SECONDS = 0.05
-_ABSENT_SECONDS = 0.2  # a server logs each connection that it refuses
-_SILENT = "stops answering"
-AS_PRIMARY = f"answers as {Role.PRIMARY}"
+_PROBE_SECONDS = 0.05
+_RECONNECT_SECONDS = 0.2  # a server logs each connection that it refuses
+_UNREACHABLE = "stops answering"
+_AS_PRIMARY = f"answers as {Role.PRIMARY}"
 
 _HOST = "127.0.0.1"
-_RETRANSMITTED_SECONDS = 0.2  # TCP sends a lost packet again after this time at the earliest
+_RETRANSMIT_SECONDS = 0.2  # TCP's minimum retransmission timeout
 _LARGEST_PACKET = 2**16
 
 
 class OutageTooLong(DeadlineExceeded):
-    """Clients could not write for as long as the operator allows."""
+    """The write outage reached --max-outage."""
 
 
 class Stage:
-    """What a drill can use while it runs."""
+    """The context passed to a drill's methods: records events, waits for recovery, and repairs the cluster."""
 
     def __init__(self, cluster: Cluster, ledger: Ledger, max_outage_seconds: float) -> None:
         self.cluster = cluster
@@ -52,21 +52,21 @@ class Stage:
         self.guarded = False  # whether a guard promotes the standby
         self.new_primary: str | None = None  # if the role has moved
         self.salvaged_bytes: int | None = None
-        self.until_undone = ExitStack()  # what the drill has opened; closed before `Drill.undo`
+        self.until_undone = ExitStack()  # resources of the fault; closed before `Drill.undo`
         self.nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
-        self.network = Network(self.nodes)  # of the clients, if the drill wants one
+        self.network = Network(self.nodes)  # used only by drills with `through_network`
         self.observer = Observer(ledger, self.nodes, cluster.accounts.admin)
 
     @property
     def target(self) -> str:
-        """The node that the drill breaks."""
+        """The node that gets the fault."""
         return self.ledger.target
 
     def _wait_until(self, probe: Callable[[], T | None], waiting_for: str, hint: str) -> T:
-        """Wait for something, but not longer than clients may be unable to write.
+        """Wait until the probe returns a value, while enforcing --max-outage.
 
         Raises:
-            OutageTooLong: it took too long.
+            OutageTooLong: the write outage reached the limit.
         """
 
         def check() -> T | None:
@@ -88,13 +88,13 @@ class Stage:
 
     @property
     def promoter(self) -> str | None:
-        """Who replaces a failed primary; None: nobody does, except haop."""
+        """The component that replaces a failed primary; None if the drill must promote a standby itself."""
         deployment = self.cluster.deployment
         return deployment.failover_by if self.guarded or not deployment.has_guard else None
 
     @property
     def machines(self) -> Machines:
-        """For a drill whose `obstacle` requires several machines."""
+        """Host-level faults; only for drills whose `obstacle` requires several hosts."""
         machines = self.cluster.runtime.machines
         assert machines
         return machines
@@ -107,23 +107,23 @@ class Stage:
         self.ledger.moments.append(moment)
 
     def doubt(self, reason: str) -> None:
-        """Something did not happen as intended: the drill is inconclusive."""
+        """Record that a step did not happen as intended, which makes the drill inconclusive."""
         self.ledger.doubts.append(reason)
 
     def strike(self) -> None:
-        """The fault begins only now: what `inject` did before was a preparation."""
+        """Set the start time of the fault. `inject` calls this again to exclude its preparation."""
         self.ledger.fault_at = time.monotonic()
 
     def hold(self, seconds: float) -> None:
-        """Leave everything as it is for so long, while the clients go on.
+        """Sleep while the clients keep running.
 
         Raises:
-            OutageTooLong: they cannot.
+            OutageTooLong: the write outage reached the limit.
         """
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0:
             self._check_outage()
-            time.sleep(min(left, _LOOK_SECONDS))
+            time.sleep(min(left, _OUTAGE_CHECK_SECONDS))
 
     def take_over(self) -> None:
         """Wait until another node is the primary: the guard or Patroni promotes it; without them, haop does."""
@@ -137,19 +137,19 @@ class Stage:
         self.await_writes("the new primary to acknowledge writes", except_by=self.ledger.old_primary)
 
     def promotion(self) -> Moment | None:
-        """When another node answered as primary for the first time."""
+        """The first event in which another node answered as primary."""
         old, moments = self.ledger.old_primary, self.ledger.moments.copy()
-        return next((each for each in moments if each.node != old and each.event.startswith(AS_PRIMARY)), None)
+        return next((each for each in moments if each.node != old and each.event.startswith(_AS_PRIMARY)), None)
 
     def was_fenced(self) -> bool:
-        """Whether the runtime has proven to the guard, since the fault, that the target had no process left."""
+        """Whether the guard has recorded a confirmed fence of the target since the fault."""
         since = SYSTEM_CLOCK.now() - timedelta(seconds=time.monotonic() - self.ledger.fault_at)
         phases = (phase for event in self.cluster.project.events(since) for phase in event.phases or ())
         fences = (phase for phase in phases if (phase["event"], phase["node"]) == ("fenced", self.target))
         return any(phase["at"] >= self.ledger.fault_at for phase in fences)
 
     def bring_up(self) -> None:
-        """Wait until the guard has started what does not run; without a guard, do what `haop up` does."""
+        """Wait until the guard has restarted the stopped nodes; without a guard, converge as `haop up` does."""
         if self.guarded:
             self._wait_until(
                 lambda: self.observer.reaches(self.nodes) and self.all_stream(),
@@ -165,7 +165,7 @@ class Stage:
         return found.primary is not None and all(map(found.streams, self.nodes.keys() - {found.primary.name}))
 
     def repair(self) -> None:
-        """Do what `haop up` does, although a guard may be running: it had enough time."""
+        """Converge as `haop up` does, even if a guard is running: the guard has had enough time."""
         try:
             with guard_hold.hold(self.cluster.project, "drill"):
                 self.cluster.engine.converge(self.cluster.services(), UNSEEN)
@@ -174,14 +174,18 @@ class Stage:
         except HaopError as error:
             self.note(f"repair failed: {error.message}", self.target)
 
-    def restore_redundancy(self, *, kept: bool) -> None:
-        """Have every node run again. If that fails the measurement remains valid, and reports it.
+    def restore_redundancy(self, *, standbys_unaffected: bool) -> None:
+        """Bring every node back. A failure is reported, and leaves the measurement valid.
 
         Args:
-            kept: whether the drill leaves the standbys alone; that is verified.
+            standbys_unaffected: whether the standbys should have kept streaming; this is verified.
         """
         try:
-            kept = kept and self.all_stream() and not self.observer.missed(since=self.ledger.fault_at)
+            standbys_unaffected = (
+                standbys_unaffected
+                and self.all_stream()
+                and not self.observer.any_unreachable(since=self.ledger.fault_at)
+            )
             if self.new_primary and not self.guarded:
                 self.cluster.engine.rejoin(self.ledger.old_primary).run(UNSEEN, self.note)
                 self.cluster.engine.await_streaming(frozenset(self.nodes.keys() - {self.new_primary}), REJOIN_SECONDS)
@@ -190,17 +194,17 @@ class Stage:
         except HaopError as error:
             self.note(f"rejoin failed: {error.message}", self.target)
         else:
-            self.ledger.redundant_at = self.ledger.fault_at if kept else time.monotonic()
+            self.ledger.redundant_at = self.ledger.fault_at if standbys_unaffected else time.monotonic()
 
     def await_writes(self, what: str, *, except_by: str | None = None) -> None:
-        """Wait until one more write was acknowledged, or the first by any node but one.
+        """Wait for the next acknowledged write; with `except_by`, for the first from any other node.
 
         Raises:
-            OutageTooLong: there was none for as long as the operator allows.
+            OutageTooLong: the write outage reached the limit.
         """
-        seen = 0 if except_by else self.ledger.acknowledged()
+        before = 0 if except_by else self.ledger.acknowledged()
         self._wait_until(
-            lambda: self.ledger.acknowledged(except_by=except_by) > seen,
+            lambda: self.ledger.acknowledged(except_by=except_by) > before,
             what,
             hint="haop status, then haop logs --level warning",
         )
@@ -215,68 +219,65 @@ class Observer:
         self._login = login
         self._stop = threading.Event()
         self._roles: dict[str, Role | None] = {}
-        self._primaries: dict[str, tuple[float, float]] = {}  # from the first such answer to the last such question
+        self._primaries: dict[str, tuple[float, float]] = {}  # first reply as primary, start of the last such probe
 
     def watching(self) -> AbstractContextManager[None]:
-        """Watch for as long as the context is open."""
+        """Poll every node while the context is open."""
         return waiting.running([partial(self._watch, name) for name in self._nodes], self._stop)
 
     def reaches(self, names: Collection[str]) -> bool:
-        """Whether each of these nodes answered last time."""
+        """Whether each of these nodes answered its last probe."""
         return all(self._roles.get(name) for name in names)
 
-    def missed(self, *, since: float) -> bool:
+    def any_unreachable(self, *, since: float) -> bool:
         """Whether any node has stopped answering since then."""
         moments = self._ledger.moments.copy()
-        return any(each.event == _SILENT and each.at >= since for each in moments)
+        return any(each.event == _UNREACHABLE and each.at >= since for each in moments)
 
     def _watch(self, name: str) -> None:
         while not self._stop.is_set():
             try:
                 with connected(self._nodes[name], self._login, answer_seconds=0.5) as connection:
-                    while not self._stop.wait(PAUSE_SECONDS):
+                    while not self._stop.wait(_PROBE_SECONDS):
                         self.record(name, time.monotonic(), *observe.role(connection))
             except ConnectionFailed:
                 self.record(name, time.monotonic(), None, 0)
-                self._stop.wait(_ABSENT_SECONDS)
+                self._stop.wait(_RECONNECT_SECONDS)
 
-    def record(self, name: str, asked: float, role: Role | None, timeline: int) -> None:
-        """What a node has just answered to a question of that time. Its last answer says nothing about the present."""
+    def record(self, name: str, probed_at: float, role: Role | None, timeline: int) -> None:
+        """Record the result of a probe sent at `probed_at`. Two primaries count only if their intervals overlap."""
         if name in self._roles and self._roles[name] is not role:
             where = f" on timeline {timeline}" if timeline else ""  # a standby that does not stream yet has none
-            event = _SILENT if role is None else f"answers as {role}{where}"
+            event = _UNREACHABLE if role is None else f"answers as {role}{where}"
             self._ledger.moments.append(Moment(time.monotonic(), event, name, Source.OBSERVER))
         self._roles[name] = role
-        since, _ = self._primaries.pop(name, (time.monotonic(), asked))
+        since, _ = self._primaries.pop(name, (time.monotonic(), probed_at))
         if role is not Role.PRIMARY:
             return
         others = [*self._primaries.values()]
-        self._primaries[name] = since, asked
-        if any(since <= last and first <= asked for first, last in others):
+        self._primaries[name] = since, probed_at
+        if any(since <= last and first <= probed_at for first, last in others):
             self._ledger.moments.append(Moment(time.monotonic(), "two nodes answer as primary", name, Source.OBSERVER))
 
 
-# A network between the clients of a drill and the servers, which can become slow, or silent.
-#
-# It is a proxy on loopback. The servers, the guard and the application do not use it.
-
-
 class Network:
-    """Passes on what clients and servers send, while `running()` is open."""
+    """A TCP proxy on loopback between the drill's clients and the servers, which can delay or block traffic.
+
+    The servers, the guard and the application do not use it.
+    """
 
     def __init__(self, servers: Mapping[str, Endpoint]) -> None:
-        self.nodes: dict[str, Endpoint] = {}  # where clients find the servers while it runs
+        self.nodes: dict[str, Endpoint] = {}  # the proxy's address for each node, while it runs
         self.delay_seconds = 0.0  # of each packet
-        self.drop_every = 0  # one packet of so many; 0: none
+        self.drop_every = 0  # simulate the loss of every nth packet; 0: none
         self.silent = ""  # the node that no packet reaches or leaves
-        self.held_back = 0  # how many packets were late
+        self.held_back = 0  # how many packets were delayed
         self._servers = servers
         self._opened: list[asyncio.Server] = []
-        self._passed = 0
+        self._forwarded = 0
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Run while the context is open."""
         loop = asyncio.new_event_loop()
         thread = threading.Thread(target=loop.run_forever, daemon=True)
         thread.start()
@@ -306,25 +307,25 @@ class Network:
     async def _connect(
         self, name: str, server: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Both directions of a connection, until one side ends it or is gone."""
+        """Forward both directions of a connection until either side closes it or fails."""
         opened = [writer]
         with suppress(OSError, asyncio.CancelledError):  # asyncio would print that it was cancelled
             answers, requests = await asyncio.open_connection(server.host, server.port)
             opened.append(requests)
-            await asyncio.gather(self._pass_on(name, reader, requests), self._pass_on(name, answers, writer))
+            await asyncio.gather(self._forward(name, reader, requests), self._forward(name, answers, writer))
         for each in opened:
             each.close()
 
-    async def _pass_on(self, name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _forward(self, name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while packet := await reader.read(_LARGEST_PACKET):
-            self._passed += 1
-            lost = self.drop_every and self._passed % self.drop_every == 0
-            if seconds := self.delay_seconds + (_RETRANSMITTED_SECONDS if lost else 0):
+            self._forwarded += 1
+            lost = self.drop_every and self._forwarded % self.drop_every == 0
+            if seconds := self.delay_seconds + (_RETRANSMIT_SECONDS if lost else 0):
                 self.held_back += 1
                 await asyncio.sleep(seconds)
             while self.silent == name:
                 self.held_back += 1
-                await asyncio.sleep(_RETRANSMITTED_SECONDS / 4)
+                await asyncio.sleep(_RETRANSMIT_SECONDS / 4)
             writer.write(packet)
             await writer.drain()
         writer.close()

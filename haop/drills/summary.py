@@ -1,4 +1,4 @@
-"""A report in words and rows, for every way to show it: the terminal, a page, a summary in CI. Pure."""
+"""Turns a report into sentences and table rows, shared by the terminal, HTML and CI output. Pure."""
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -32,16 +32,15 @@ class Figure(NamedTuple):
 
 
 class Phase(NamedTuple):
-    """A part of the time without writes."""
+    """One phase of the write outage."""
 
     name: str
     begins: float  # seconds after the fault
     ends: float
-    number: int  # of the phases that a failover can have
+    number: int  # its index in `_PHASES`
 
     @property
     def seconds(self) -> float:
-        """Its length."""
         return self.ends - self.begins
 
 
@@ -65,7 +64,7 @@ _PHASES = {
 
 
 def headline(report: Report) -> str:
-    """What clients saw, in a sentence."""
+    """The write outage and the data loss, in one sentence."""
     measured, lost = report.measured, len(report.measured.lost)
     failed = measured.write_recovery_seconds
     writes = "No other node took over" if failed is None else f"Writes failed for {seconds(failed)}"
@@ -81,8 +80,8 @@ def row(runs: Series) -> Row:
         return Row(runs.fault, "not run", ("",) * (len(HEADINGS) - 2))
     passed = sum(report.verdict.word is Result.PASSED for report in runs.reports)
     gaps = spread([_longest_gap(report) for report in runs.reports])
-    writes, reads, redundancy = (_middle_and_worst(runs.spread(figure)) for figure in FIGURES)
-    cells = (f"{passed} of {runs.wanted}", writes, _middle_and_worst(gaps), reads, redundancy, str(runs.lost))
+    writes, reads, redundancy = (_median_and_worst(runs.spread(figure)) for figure in FIGURES)
+    cells = (f"{passed} of {runs.wanted}", writes, _median_and_worst(gaps), reads, redundancy, str(runs.lost))
     return Row(runs.fault, runs.worst, cells)
 
 
@@ -91,13 +90,13 @@ def _longest_gap(report: Report) -> float | None:
     return worst.gap_seconds if worst else report.measured.longest_write_gap_seconds
 
 
-def _middle_and_worst(figures: Spread) -> str:
+def _median_and_worst(figures: Spread) -> str:
     """One value if there is one run, else the median and the worst."""
     return seconds(figures.max) if figures.p50 == figures.max else f"{seconds(figures.p50)}, {seconds(figures.max)}"
 
 
 def outcome(report: Report) -> str:
-    """Who is the primary now."""
+    """Which node is primary after the drill."""
     if report.new_primary:
         return f"{report.old_primary} → {report.new_primary}"
     return "no primary" if report.measured.redundancy_seconds is None else f"{report.old_primary} is primary"
@@ -135,8 +134,8 @@ def figures(report: Report) -> Iterator[Figure]:
     if worst := measured.worst_writer:
         yield Figure("longest gap of one writer", gap(worst), writes.objective)
         yield Figure("longest gap before the fault", seconds(worst.calm_gap_seconds))
-        if (calm := report.expected.null_gap_seconds) is not None:
-            yield Figure("longest gap in the last null drill", seconds(calm))
+        if (null_gap := report.expected.null_gap_seconds) is not None:
+            yield Figure("longest gap in the last null drill", seconds(null_gap))
     else:  # a report of an earlier version
         yield Figure("longest gap between writes", seconds(measured.longest_write_gap_seconds))
     for script in measured.scripts:
@@ -144,18 +143,18 @@ def figures(report: Report) -> Iterator[Figure]:
     yield Figure("redundancy restored after", seconds(measured.redundancy_seconds))
     yield Figure("split-brain writes", str(len(measured.old_primary)), "0")
     yield Figure("committed, answer lost", str(len(measured.recovered)))
-    wrong = len({*measured.effects.duplicate, *measured.effects.torn, *measured.effects.reordered})
-    yield Figure("duplicate, torn or reordered", str(wrong), "0")
+    anomalies = len({*measured.effects.duplicate, *measured.effects.torn, *measured.effects.reordered})
+    yield Figure("duplicate, torn or reordered", str(anomalies), "0")
     yield Figure("unexpected rows", str(len(measured.unexpected)), "0")
 
 
 def gap(client: ClientFigures) -> str:
-    """A client's longest gap; one that had not ended is longer."""
+    """A client's longest gap, shown as a lower bound if it lasted until the end."""
     return f"{'' if client.gap_ended else 'at least '}{seconds(client.gap_seconds)}"
 
 
 def _pages(pages: Application) -> Iterator[Figure]:
-    """What users of the application experienced."""
+    """The figures of the application's pages."""
     if pages.writes:
         yield Figure("write pages failed for", seconds(pages.write_recovery_seconds))
     if pages.reads:
@@ -182,7 +181,7 @@ def phases(report: Report) -> tuple[Phase, ...]:
 
 
 def advice(report: Report) -> Iterator[str]:
-    """What to do next."""
+    """Recommended next steps for the operator."""
     measured, goals = report.measured, report.settings["objectives"]
     if report.verdict.word is Result.INCONCLUSIVE:
         yield "Repeat the drill: something could not be measured. A busy machine is the most frequent reason."
@@ -210,19 +209,19 @@ def advice(report: Report) -> Iterator[str]:
 
 
 class AnomalousRow(NamedTuple):
-    """A row, or the entry of a transaction in its lists."""
+    """A row or transaction with an anomaly. The field names are the keys of `haop drill show --rows --json`."""
 
     id: int
     kind: str  # one of `MEANINGS`
     client: str | None = None  # None: no client wrote it
-    seconds: float | None = None  # after the fault, when the client had its answer or gave up
+    seconds: float | None = None  # from the fault until the client got a response or an error
     node: str | None = None  # the server that answered
     lsn: str | None = None  # a position in its WAL directly after the row
     kept: str | None = None  # the WAL segment in .haop/salvage that still has the row
 
 
 def kinds(measured: Measurement) -> dict[str, Sequence[int]]:
-    """The ids of each kind of row."""
+    """The affected ids for each kind of anomaly."""
     found = measured.effects
     ids = (
         measured.lost,
@@ -236,13 +235,15 @@ def kinds(measured: Measurement) -> dict[str, Sequence[int]]:
     return dict(zip(MEANINGS, ids, strict=True))
 
 
-def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[salvage.Segment] = ()) -> Iterator[AnomalousRow]:
-    """All rows of these kinds, the worst kinds first.
+def anomalous_rows(
+    ledger: Ledger, measured: Measurement, segments: Sequence[salvage.Segment] = ()
+) -> Iterator[AnomalousRow]:
+    """All anomalous rows, the most severe kinds first.
 
     Args:
         ledger: the history of the drill.
         measured: its figures.
-        kept: WAL that was discarded since, oldest first.
+        segments: the WAL segments discarded since the drill, oldest first.
     """
     wanted = {number for ids in kinds(measured).values() for number in ids}
     logs = (*ledger.writers, ledger.pinned)
@@ -253,10 +254,12 @@ def remarkable(ledger: Ledger, measured: Measurement, kept: Sequence[salvage.Seg
             continue
         client, each = written[number]
         lsn = str(Lsn(each.lsn)) if each.lsn else None
-        yield AnomalousRow(number, kind, client, each.ended - ledger.fault_at, each.node, lsn, _kept(kept, each))
+        yield AnomalousRow(
+            number, kind, client, each.ended - ledger.fault_at, each.node, lsn, _segment_of(segments, each)
+        )
 
 
-def _kept(segments: Sequence[salvage.Segment], each: Operation) -> str | None:
+def _segment_of(segments: Sequence[salvage.Segment], each: Operation) -> str | None:
     """The segment with the last byte of the row."""
     found = (one.name for one in segments if one.node == each.node and one.start < each.lsn <= one.end)
     return next(found, None)

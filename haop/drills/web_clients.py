@@ -1,4 +1,4 @@
-"""Users of the application during a drill: one reads and one writes, both over HTTP."""
+"""HTTP clients of a drill: one requests the application's read page, and one its write page."""
 
 import http.client
 import json
@@ -18,7 +18,7 @@ from haop.system.waiting import wait_until
 PACE_SECONDS = 0.02
 _SAMPLE_SECONDS = 0.25
 _WAIT_SECONDS = 30.0
-_ANSWER_SECONDS = 10.0
+_TIMEOUT_SECONDS = 10.0
 _ERROR_LENGTH = 2000
 
 
@@ -43,7 +43,7 @@ class Pages:
         """Wait until the application serves its pages, before the fault.
 
         Raises:
-            NoPrimary: it does not serve them.
+            NoPrimary: a page did not succeed in time.
         """
         try:
             wait_until(lambda: self.problem() is None, deadline=_WAIT_SECONDS, waiting_for="the application's pages")
@@ -56,7 +56,7 @@ class Pages:
         """Wait until the application serves its pages again; if it does not, the report says so."""
         now = time.monotonic()
         with suppress(DeadlineExceeded):
-            wait_until(lambda: self.serve_since(now), deadline=_WAIT_SECONDS, waiting_for="the application's pages")
+            wait_until(lambda: self.served_since(now), deadline=_WAIT_SECONDS, waiting_for="the application's pages")
 
     def problem(self) -> str | None:
         """Why the pages cannot be measured: the last answer of a page that has never succeeded."""
@@ -69,50 +69,50 @@ class Pages:
                 return f"{method} {self._spec.url}{path}: {problem}"
         return None
 
-    def serve_since(self, moment: float) -> bool:
+    def served_since(self, moment: float) -> bool:
         """Whether each page was served to a request that was sent after that moment."""
         recent = [page for page in self._ledger.pages.copy() if page.served and page.begun > moment]
         wanted = {write for write, path in ((False, self._spec.read), (True, self._spec.write)) if path}
         return wanted <= {page.write for page in recent}
 
     def _request(self, method: str, path: str) -> None:
-        link = self._connection()
-        for _ in self._beats(PACE_SECONDS):
+        connection = self._connection()
+        for _ in self._ticks(PACE_SECONDS):
             begun, status, error = time.monotonic(), None, ""
             try:
-                link.request(method, path, headers={"Accept": "application/json, text/html"})
-                answer = link.getresponse()
+                connection.request(method, path, headers={"Accept": "application/json, text/html"})
+                answer = connection.getresponse()
                 body, status = answer.read(), answer.status
                 error = "" if status < 400 else body[:_ERROR_LENGTH].decode(errors="replace")
             except (OSError, http.client.HTTPException) as failure:
                 error = str(failure) or type(failure).__name__
-                link.close()
+                connection.close()
             self._ledger.pages.append(Page(begun, time.monotonic(), method == "POST", status, error))
-        link.close()
+        connection.close()
 
     def _sample_target(self) -> None:
-        """Ask the application's health page which node it writes to. Not every application reports that."""
-        link = self._connection()
-        for _ in self._beats(_SAMPLE_SECONDS):
+        """Poll the health page for the address that the application writes to; not every application reports it."""
+        connection = self._connection()
+        for _ in self._ticks(_SAMPLE_SECONDS):
             try:
-                link.request("GET", self._spec.health)
-                document = json.loads(link.getresponse().read())
+                connection.request("GET", self._spec.health)
+                document = json.loads(connection.getresponse().read())
                 address = document["details"]["routes"]["default"]["connected_to"]
             except (OSError, http.client.HTTPException):
-                link.close()
+                connection.close()
             except (ValueError, KeyError, TypeError, RecursionError):
                 continue
             else:
                 if isinstance(address, str):
                     self._ledger.write_targets.append(WriteTarget(time.monotonic(), address))
-        link.close()
+        connection.close()
 
     def _connection(self) -> http.client.HTTPConnection:
         parts = urlsplit(self._spec.url)
         kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-        return kind(parts.netloc, timeout=_ANSWER_SECONDS)
+        return kind(parts.netloc, timeout=_TIMEOUT_SECONDS)
 
-    def _beats(self, pace: float) -> Iterator[None]:
+    def _ticks(self, pace: float) -> Iterator[None]:
         while not self._stop.is_set():
             yield
             self._stop.wait(pace)

@@ -1,8 +1,8 @@
 """The clients of a drill: they connect like an application, and add each write and read to the ledger.
 
 Writers and readers use the endpoint, or a multi-host connection string. One more writer connects only to the old
-primary: it detects whether that accepts writes after the promotion. Another client asks no server, and so finds pauses
-of haop itself.
+primary, to detect writes accepted after the promotion. An idle client has no connection, and so measures stalls of
+haop itself. The module also defines the options of a run: load, route and audit details.
 """
 
 import socket
@@ -17,9 +17,8 @@ from typing import Any
 import psycopg
 
 from haop.cluster import Cluster
-from haop.drills import ledger as transactions
 from haop.drills import queries
-from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome
+from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import Refused
 from haop.model.lsn import Lsn
@@ -32,13 +31,13 @@ _CONNECT_SECONDS = 1.0
 
 STATEMENT_SECONDS = 1.0
 _TRANSACTION_WRITERS = 2
-SCRIPT = "your SQL"  # the client that runs it
-_SCRIPT_PACE_SECONDS, _SCRIPT_SECONDS = 0.02, 10.0  # statements of others may take longer
-# A server logs each connection that it refuses. The client that insists on the old primary insists less often.
+SCRIPT = "your SQL"  # the name of the client that runs --sql
+_SCRIPT_PACE_SECONDS, _SCRIPT_SECONDS = 0.02, 10.0  # the operator's statements may be slow
+# A server logs each connection that it refuses, so the client pinned to the old primary retries less often.
 _PINNED_PAUSE_SECONDS = 0.2
 
 # SQLSTATEs of statements that were not executed: read-only, not accepting connections, no such role or database.
-_REFUSALS = {"25006", "57P03", "28000", "28P01", "3D000", "53300"}
+_REFUSED_SQLSTATES = {"25006", "57P03", "28000", "28P01", "3D000", "53300"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +49,7 @@ class Route:
 
     @property
     def name(self) -> str:
-        """As `--route` has it."""
+        """The value of `--route`."""
         return "endpoint" if self.writes else "direct"
 
 
@@ -61,7 +60,7 @@ def choose(cluster: Cluster, wanted: str | None) -> Route:
     """The route of that name; without a name, the endpoint if this machine can reach one.
 
     Raises:
-        Refused: the endpoint is wanted, and cannot be used.
+        Refused: the endpoint was requested, but cannot be used.
     """
     spec = cluster.project.spec
     if wanted != "direct" and (writes := _address(cluster, PrimaryEndpoint.name)):
@@ -78,19 +77,19 @@ def choose(cluster: Cluster, wanted: str | None) -> Route:
 
 
 def _address(cluster: Cluster, name: str) -> Endpoint | None:
-    """Its port on this machine, else its container; None if neither answers."""
+    """The sidecar's published port, or else its container address; None if neither accepts a connection."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.endpoint or name not in spec.sidecars:
         return None
-    places = [Endpoint(spec.endpoint.reached_at, port)] if (port := spec.sidecars[name].port) else []
+    addresses = [Endpoint(spec.endpoint.reached_at, port)] if (port := spec.sidecars[name].port) else []
     if container := runtime.address(name):
-        places.append(Endpoint(container, INNER_PORT))
-    return next(filter(_answers, places), None)
+        addresses.append(Endpoint(container, INNER_PORT))
+    return next(filter(_is_reachable, addresses), None)
 
 
-def _answers(place: Endpoint) -> bool:
+def _is_reachable(address: Endpoint) -> bool:
     try:
-        socket.create_connection((place.host, place.port), _CONNECT_SECONDS).close()
+        socket.create_connection((address.host, address.port), _CONNECT_SECONDS).close()
     except OSError:
         return False
     return True
@@ -98,7 +97,7 @@ def _answers(place: Endpoint) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """How many clients write and read single rows, and what one more client runs."""
+    """The number of single-row writers and readers, their pace, and the operator's optional SQL."""
 
     writers: int = 2
     readers: int = 1
@@ -107,7 +106,7 @@ class Load:
 
     @property
     def connections(self) -> int:
-        """How many there are at most, with those of the drill's own clients."""
+        """The maximum number of connections, including the transaction writers and the pinned writer."""
         return self.writers + _TRANSACTION_WRITERS + self.readers + bool(self.script) + 1
 
 
@@ -135,14 +134,14 @@ class Workload:
         self._reconnects = reconnects  # writers open a new connection for each write
         self._stop = threading.Event()
         last = load.writers + _TRANSACTION_WRITERS + 1
-        made = partial(Log, step=last)
-        rows = [made(f"writer {number}", first=number, pace=load.pace) for number in range(1, load.writers + 1)]
+        new_log = partial(Log, step=last)
+        rows = [new_log(f"writer {number}", first=number, pace=load.pace) for number in range(1, load.writers + 1)]
         ledger.transaction_writers = [
-            made(f"writer {number} (transactions)", first=number, pace=transactions.TRANSACTION_PACE_SECONDS)
+            new_log(f"writer {number} (transactions)", first=number, pace=TRANSACTION_PACE_SECONDS)
             for number in range(load.writers + 1, last)
         ]
         ledger.writers = [*rows, *ledger.transaction_writers]
-        ledger.pinned = made(ledger.pinned.client, first=last)
+        ledger.pinned = new_log(ledger.pinned.client, first=last)
         names = ["reader"] if load.readers == 1 else [f"reader {number}" for number in range(1, load.readers + 1)]
         ledger.scripts = [Log(SCRIPT, pace=_SCRIPT_PACE_SECONDS)] if load.script else []
         ledger.readers = [Log(name) for name in names]
@@ -153,9 +152,13 @@ class Workload:
         old = self._nodes[self._ledger.old_primary]
         others = tuple(endpoint for endpoint in self._nodes.values() if endpoint != old)
         writes, reads = self._route.writes, self._route.reads
-        # An application that knows one host takes whatever answers there.
-        writer = partial(self._through, writes) if writes else partial(self._open, (old, *others), "read-write")
-        reader = partial(self._through, reads) if reads else partial(self._open, (*others, old), "any")
+        # Like an application with a single host, a client of the endpoint accepts any server.
+        writer = (
+            partial(self._open_through_endpoint, writes)
+            if writes
+            else partial(self._open, (old, *others), "read-write")
+        )
+        reader = partial(self._open_through_endpoint, reads) if reads else partial(self._open, (*others, old), "any")
         pinned = partial(self._open, (old,), "read-write")  # refused by a standby without an entry in its log
         clients: list[Callable[[], None]] = [self._idle]
         for log in self._ledger.writers:
@@ -163,26 +166,26 @@ class Workload:
             clients.append(partial(self._repeat, log, writer, request, reconnects=self._reconnects))
         clients.append(partial(self._repeat, self._ledger.pinned, pinned, _Client.insert, pause=_PINNED_PAUSE_SECONDS))
         clients += [partial(self._repeat, log, reader, _Client.read) for log in self._ledger.readers]
-        patient = partial(writer, most=_SCRIPT_SECONDS)
-        clients += [partial(self._repeat, log, patient, self._run_script) for log in self._ledger.scripts]
+        script_writer = partial(writer, timeout=_SCRIPT_SECONDS)
+        clients += [partial(self._repeat, log, script_writer, self._run_script) for log in self._ledger.scripts]
         with waiting.running(clients, self._stop):
             try:
                 yield
             finally:
                 self._ledger.ended_at = time.monotonic()
 
-    def _through(self, endpoint: Endpoint, most: float = STATEMENT_SECONDS) -> "_Client":
-        """The servers' certificates do not have the address of a container."""
-        return self._open((Endpoint("localhost", endpoint.port),), "any", most, hostaddr=endpoint.host)
+    def _open_through_endpoint(self, endpoint: Endpoint, timeout: float = STATEMENT_SECONDS) -> "_Client":
+        """Connect through the endpoint as "localhost": the certificates do not list container addresses."""
+        return self._open((Endpoint("localhost", endpoint.port),), "any", timeout, hostaddr=endpoint.host)
 
     def _open(
-        self, order: tuple[Endpoint, ...], session: str, most: float = STATEMENT_SECONDS, hostaddr: str | None = None
+        self, order: tuple[Endpoint, ...], session: str, timeout: float = STATEMENT_SECONDS, hostaddr: str | None = None
     ) -> "_Client":
         connection = open_connection(
             order,
             self._login,
             name="haop drill",
-            answer_seconds=most,
+            answer_seconds=timeout,
             target_session_attrs=session,
             hostaddr=hostaddr,
             client_encoding="utf-8",  # the role may have another one
@@ -198,41 +201,41 @@ class Workload:
         reconnects: bool = False,
         pause: float = 0.0,
     ) -> None:
-        """Send a request at each beat, on a new connection after an error."""
+        """Send a request at each tick, and reconnect after an error."""
         client: _Client | None = None
-        for _ in self._beats(log.pace):
+        for _ in self._ticks(log.pace):
             begun, error, outcome = time.monotonic(), None, Outcome.REFUSED
             answer: _Answer = None, 0
-            place: Endpoint | None = None
+            address: Endpoint | None = None
             try:
                 client = client or connect()
-                place = client.place
+                address = client.address
                 outcome = Outcome.INDETERMINATE
                 answer = request(client, log.next_id)
-                if not client.left_early:
+                if not client.sync_wait_cancelled:
                     outcome = Outcome.ACKNOWLEDGED
                 if reconnects:
                     _close(client)
                     client = None
             except psycopg.Error as problem:
-                if problem.sqlstate in _REFUSALS:
+                if problem.sqlstate in _REFUSED_SQLSTATES:
                     outcome = Outcome.REFUSED
                 error = reason(problem)
                 _close(client)
                 client = None
             node, lsn = answer
-            if node not in self._nodes and place:  # Patroni gives every server the name of the cluster
-                node = next((name for name, endpoint in self._nodes.items() if endpoint == place), node)
+            if node not in self._nodes and address:  # Patroni gives every server the name of the cluster
+                node = next((name for name, endpoint in self._nodes.items() if endpoint == address), node)
             log.append(begun, time.monotonic(), outcome, node, error, lsn=lsn)
             if error:
                 self._stop.wait(pause)
         _close(client)
 
     def _transact(self, client: "_Client", number: int) -> "_Answer":
-        lists = transactions.lists_of(number)
-        first, second, *_ = client.ask(queries.transaction(number, lists))
+        lists = lists_of(number)
+        first, second, *_ = client.execute(queries.transaction(number, lists))
         self._ledger.read[number] = {
-            name: queries.own(items) for name, (_, _, items) in zip(lists, (first, second), strict=True)
+            name: queries.own_entries(items) for name, (_, _, items) in zip(lists, (first, second), strict=True)
         }
         return _answer(second)
 
@@ -241,12 +244,12 @@ class Workload:
         return None, 0
 
     def _idle(self) -> None:
-        for _ in self._beats(PACE_SECONDS):
+        for _ in self._ticks(PACE_SECONDS):
             now = time.monotonic()
             self._ledger.idle.append(now, now, Outcome.ACKNOWLEDGED)
 
-    def _beats(self, pace: float) -> Iterator[None]:
-        """Yields at each multiple of the pace; a missed beat is skipped."""
+    def _ticks(self, pace: float) -> Iterator[None]:
+        """Yields at each multiple of the pace; a missed tick is skipped."""
         while not self._stop.is_set():
             yield
             self._stop.wait(pace - time.monotonic() % pace)
@@ -256,17 +259,17 @@ _Answer = tuple[str | None, int]  # the server's name, and its position in the W
 
 
 class _Client:
-    """A connection whose server says its name with each answer: addresses may lead anywhere, as through a proxy."""
+    """A connection that reads the server's name from each result, because a proxy may route it to any node."""
 
     def __init__(self, connection: BoundedConnection) -> None:
         self.connection = connection
-        self.place = Endpoint(connection.info.host, connection.info.port)
-        self.left_early = False  # whether the last write did not wait for the standbys, as a synchronous one must
+        self.address = Endpoint(connection.info.host, connection.info.port)
+        self.sync_wait_cancelled = False  # whether the last commit stopped waiting for synchronous replication
         connection.add_notice_handler(self._notice)
 
-    def ask(self, statements: str, parameters: tuple[int, ...] | None = None) -> list[tuple[Any, ...]]:
+    def execute(self, statements: str, parameters: tuple[int, ...] | None = None) -> list[tuple[Any, ...]]:
         """Run statements in one transaction; the first row of each that returns rows."""
-        self.left_early = False
+        self.sync_wait_cancelled = False
         cursor, rows = self.connection.execute(statements.encode(), parameters), []
         while True:
             if cursor.description and (row := cursor.fetchone()):
@@ -275,23 +278,22 @@ class _Client:
                 return rows
 
     def run(self, statements: str) -> None:
-        """Run statements whose answers nobody reads: they need not be anything that Python knows."""
+        """Run statements without fetching their rows, whose types psycopg may be unable to load."""
         cursor = self.connection.execute(statements.encode())
         while cursor.nextset():
             pass
 
     def insert(self, number: int) -> _Answer:
-        """Write a row."""
-        return _answer(self.ask(queries.INSERT, queries.row(number))[0])
+        return _answer(self.execute(queries.INSERT, queries.row(number))[0])
 
     def read(self, _: int) -> _Answer:
         """Read a row, if there is one."""
-        return next(((str(name) or None, 0) for (name,) in self.ask(queries.SELECT)), (None, 0))
+        return next(((str(name) or None, 0) for (name,) in self.execute(queries.SELECT)), (None, 0))
 
     def _notice(self, notice: psycopg.errors.Diagnostic) -> None:
-        """A cancelled wait: the write is committed on this server, and perhaps on no other."""
-        # The source names the function in every language, and no SQLSTATE is of its own.
-        self.left_early |= notice.source_function == "SyncRepWaitForLSN"
+        """Detect a cancelled synchronous wait: the write is committed locally, but perhaps on no standby."""
+        # The warning has no SQLSTATE of its own, and source_function does not depend on lc_messages.
+        self.sync_wait_cancelled |= notice.source_function == "SyncRepWaitForLSN"
 
 
 def _answer(row: tuple[Any, ...]) -> _Answer:
@@ -305,7 +307,7 @@ def _close(client: _Client | None) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Occasion:
-    """Who ran a drill, and why: for people who must prove that drills are run."""
+    """Audit details of a drill: operator, approver, ticket and reason."""
 
     operator: str = ""
     approved_by: str = ""
@@ -315,7 +317,7 @@ class Occasion:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DrillOptions:
-    """What is the same for every drill of a command."""
+    """The options shared by all drills of one command."""
 
     occasion: Occasion = field(default_factory=lambda: Occasion(operator=actor()))
     load: Load = DEFAULT_LOAD

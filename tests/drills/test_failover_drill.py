@@ -15,7 +15,7 @@ from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import Result, judge, measure
 from haop.drills.report import Report
 from haop.drills.run import DrillRun
-from haop.drills.summary import remarkable
+from haop.drills.summary import anomalous_rows
 from haop.drills.workload import Workload
 from haop.errors import NoPrimary, Refused
 from haop.model.health import Health
@@ -231,7 +231,7 @@ def test_split_brain_of_unfenced_primary_is_detected(
         ledger = ledger_file.load(cluster.project.state / "drills" / f"{report.id}.ledger.gz")
         lost = [
             row
-            for row in remarkable(ledger, report.measured, segments(cluster.project, report.at))
+            for row in anomalous_rows(ledger, report.measured, segments(cluster.project, report.at))
             if row.kind == "lost"
         ]
         assert [row.id for row in lost] == [*report.measured.lost]

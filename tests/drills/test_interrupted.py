@@ -194,7 +194,7 @@ def test_sigint_during_fault_injection_is_deferred(shop: Shop, fault: str, monke
     try:
         with (
             pytest.raises(KeyboardInterrupt),
-            run.broken(intent.begin(cluster.project, "drill", primary)),
+            run.fault_injected(intent.begin(cluster.project, "drill", primary)),
         ):
             pytest.fail("it was interrupted")
     finally:

@@ -8,7 +8,7 @@ import pytest
 from haop.drills import export, queries
 from haop.drills.ledger import Ledger, Outcome, lists_of
 from haop.drills.measure import measure
-from haop.drills.summary import kinds, remarkable
+from haop.drills.summary import anomalous_rows, kinds
 from haop.drills.workload import Workload
 from haop.system.waiting import wait_until
 from tests import support
@@ -51,7 +51,7 @@ def test_each_kind_of_write_anomaly_is_detected(folder: Path) -> None:
     assert (found["torn"], found["duplicate"]) == ((ids[torn][0],), (ids[repeated][0],))
     assert ids[mixed][1] in found["reordered"]
     assert measure(ledger).effects.unbalanced == 1
-    rows = {row.kind: row for row in remarkable(ledger, measure(ledger))}
+    rows = {row.kind: row for row in anomalous_rows(ledger, measure(ledger))}
     assert rows["lost"].node == "db1"
     assert rows["lost"].lsn
     assert rows["unexpected"].client is None

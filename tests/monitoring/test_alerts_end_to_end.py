@@ -85,7 +85,7 @@ def delivered_alerts(shop: Cluster) -> set[str]:
 @contextmanager
 def drill_alerts(shop: Cluster) -> Iterator[None]:
     """Provoke the alerts that `haop drill alert` can provoke."""
-    for each in (*alerts.PROVOCATIONS, alerts.TEST):
+    for each in (*alerts.ALERT_DRILLS, alerts.TEST):
         with prometheus.drilled(shop, each.name), each.broken(shop):
             # The guard refreshes expensive metrics after each event, otherwise once a minute.
             record(shop.project, "test", each.name)

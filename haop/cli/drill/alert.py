@@ -1,4 +1,4 @@
-"""drill alert: provoke alerts, and measure when somebody is told."""
+"""drill alert: trigger alerts, and measure how soon their notifications are delivered."""
 
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,11 +12,10 @@ if TYPE_CHECKING:
 
     from haop.cli.output.fitted_table import FittedTable
     from haop.cluster import Cluster
-    from haop.drills.alerts import AlertResult, Provocation
+    from haop.drills.alerts import AlertDrill, AlertResult
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
     app.command()(alert)
 
 
@@ -33,7 +32,7 @@ def alert(
     """Prove that an alert reaches its addresses.
 
     First sends a test alert, which breaks nothing. If that arrives, breaks something until its alert reaches the
-    addresses of NOTIFY_URLS, repairs it, and waits for the message that it is over. The messages begin with "drill:".
+    addresses of NOTIFY_URLS, repairs it, and waits until the alert is resolved. The messages begin with "drill:".
     Needs [monitoring] in haop.toml.
 
     \b
@@ -47,8 +46,8 @@ def alert(
 
     \b
     Exit codes:
-      0  everybody was told
-      3  somebody was not
+      0  every notification was delivered
+      3  a notification was not delivered
       4  not run: the cluster is not healthy enough
       5  inconclusive
 
@@ -63,7 +62,7 @@ def alert(
     cluster = open_cluster(ctx, changing="drill", guarded=True)
     chosen = _chosen(cluster, names or [], heartbeat=heartbeat)
     if not heartbeat:
-        _ask(cluster, chosen, allow_production=allow_production, yes=yes)
+        _confirm(cluster, chosen, allow_production=allow_production, yes=yes)
     results = _run(cluster, chosen)
     if as_json:
         console.print_json({"schema": "haop.drill.alert/1", "alerts": [alerts.document(each) for each in results]})
@@ -72,8 +71,8 @@ def alert(
     _exit(results)
 
 
-def _ask(cluster: "Cluster", chosen: "tuple[Provocation, ...]", *, allow_production: bool, yes: bool) -> None:
-    """Before anything is broken: a healthy cluster, and an operator who agrees."""
+def _confirm(cluster: "Cluster", chosen: "tuple[AlertDrill, ...]", *, allow_production: bool, yes: bool) -> None:
+    """Require a healthy cluster and the operator's confirmation before any fault."""
     from haop.drills import alerts, preflight
 
     preflight.require_permission(cluster, given=allow_production)
@@ -84,15 +83,15 @@ def _ask(cluster: "Cluster", chosen: "tuple[Provocation, ...]", *, allow_product
         confirm_name(f"Drill of alerts on '{cluster.project.spec.name}': {what}.", cluster.project.spec.name)
 
 
-def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertResult]":
-    """The test alert, then those that break something."""
+def _run(cluster: "Cluster", chosen: "tuple[AlertDrill, ...]") -> "list[AlertResult]":
+    """Run the test alert, then the drills that inject a fault."""
     from haop.cli.output.console import Steps
     from haop.drills import alerts
     from haop.drills.measure import Result
 
     results = [alerts.drill(cluster, alerts.TEST, Steps())]
     try:
-        if results[0].word is Result.PASSED:  # else nobody would be told of a real one either
+        if results[0].word is Result.PASSED:  # otherwise a real alert would not be delivered either
             results.extend(alerts.drill(cluster, each, Steps()) for each in chosen)
     finally:
         options.warn_if_interrupted(cluster)
@@ -102,27 +101,27 @@ def _run(cluster: "Cluster", chosen: "tuple[Provocation, ...]") -> "list[AlertRe
 def _exit(results: "Sequence[AlertResult]") -> None:
     from haop.drills.measure import Result
 
-    words = {result.word for result in results}
-    if code := 3 if Result.MISSED in words else 5 if Result.INCONCLUSIVE in words else 0:
+    verdicts = {result.word for result in results}
+    if code := 3 if Result.MISSED in verdicts else 5 if Result.INCONCLUSIVE in verdicts else 0:
         raise typer.Exit(code)
 
 
-def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[Provocation, ...]":
+def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[AlertDrill, ...]":
     from haop.drills import alerts
     from haop.errors import Refused
     from haop.model.config.sections import ADDRESSES, EXAMPLES
     from haop.monitoring.config import Monitoring
 
     if heartbeat and names:
-        raise Refused("--heartbeat breaks nothing, so no alert can be chosen", hint="omit one of both")
+        raise Refused("--heartbeat breaks nothing, so no alert can be chosen", hint="omit one of them")
     if Monitoring.name not in cluster.project.spec.sidecars:
         hint = "add [monitoring] to haop.toml, then haop up; for [notify]: haop notify test"
         raise Refused("this cluster has no alerts of its own", hint=hint)
     if not cluster.secrets.values.get(ADDRESSES, "").split():
-        raise Refused(f"nobody would be told: .env has no {ADDRESSES}", hint=EXAMPLES)
+        raise Refused(f"no notification address: set {ADDRESSES} in .env", hint=EXAMPLES)
     if heartbeat:
         return ()
-    return tuple(alerts.find(cluster, name) for name in dict.fromkeys(names)) or alerts.possible(cluster)
+    return tuple(alerts.find(cluster, name) for name in dict.fromkeys(names)) or alerts.supported(cluster)
 
 
 def _table(results: "Sequence[AlertResult]") -> "FittedTable":
@@ -132,8 +131,8 @@ def _table(results: "Sequence[AlertResult]") -> "FittedTable":
     table = FittedTable(
         (
             Column("Alert"),
-            Column("Told after", numeric=True),
-            Column("Over after", numeric=True),
+            Column("Notified after", numeric=True),
+            Column("Resolved after", numeric=True),
             Column("Received by", wraps=True),
             Column("Verdict", wraps=True),
         )

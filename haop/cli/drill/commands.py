@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from haop.cli import options as healing
+from haop.cli import options as cli_options
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
@@ -72,7 +72,7 @@ def run(
 ) -> None:
     """Run drills from the list, one after the other.
 
-    What haop drill failover --help says about clients, measurements and interruptions holds for every drill.
+    Clients, measurements and interruptions are the same for every drill: see haop drill failover --help.
 
     \b
     Exit codes:
@@ -98,7 +98,7 @@ def restore(ctx: typer.Context, *, options: RunOptions) -> None:
 
     Restores the newest backup beside the cluster, recovers it to a moment during the drill, and deletes the copy again.
     The drill passes if the backup is whole, all indexes are sound, and the copy has exactly the writes that the test
-    clients had made by then. The cluster goes on; the disk needs space for the copy.
+    clients had made by then. The cluster keeps running; the disk needs space for the copy.
 
     \b
     Exit codes:
@@ -168,7 +168,7 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
     cluster, primary = open_cluster(ctx, changing="drill heal"), None
     if record := intent.read(cluster.project):
         confirm(f"Interrupted: {record.summary}. Repair the cluster?", assume=yes)
-        primary = healing.repair(cluster)
+        primary = cli_options.repair(cluster)
     if as_json:
         healed = {"action": record.action, "node": record.node, "at": record.at} if record else None
         console.print_json({"schema": "haop.drill.heal/1", "healed": healed, "primary": primary})

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
     app.command("list")(list_drills)
     app.command()(history)
     app.command()(show)
@@ -89,7 +88,7 @@ def history(
     """List past drills, and those that became worse.
 
     The newest is first. A drill became worse if its last run missed an objective and an earlier one did not, or if
-    writes failed half as long again as usual, and at least 0.5 s longer. Damaged reports are skipped with a warning.
+    writes failed 1.5 times as long as usual, and at least 0.5 s longer. Damaged reports are skipped with a warning.
 
     \b
     Columns:
@@ -183,11 +182,11 @@ def _print_rows(project: "Project", path: "Path", report: "Report", *, as_json: 
     from haop.cli.output import console
     from haop.cli.output import drill as drill_report
     from haop.drills import ledger
-    from haop.drills.summary import remarkable
+    from haop.drills.summary import anomalous_rows
     from haop.operations import salvage
 
-    kept = salvage.segments(project, report.at)
-    found = tuple(remarkable(ledger.load(path.with_suffix(".ledger.gz")), report.measured, kept))
+    segments = salvage.segments(project, report.at)
+    found = tuple(anomalous_rows(ledger.load(path.with_suffix(".ledger.gz")), report.measured, segments))
     if as_json:
         console.print_json({"schema": "haop.drill.rows/1", "id": report.id, "rows": [row._asdict() for row in found]})
     elif found:

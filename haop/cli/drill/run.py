@@ -1,4 +1,4 @@
-"""What all commands that run drills share: options, confirmation, output files and the exit code."""
+"""Shared by all commands that run drills: options, confirmation, output files and the exit code."""
 
 import inspect
 import os
@@ -10,33 +10,26 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
-from haop.cli import options as healing
+from haop.cli import options as cli_options
 from haop.cli.options import JsonOption, YesOption, confirm_name, open_cluster
 from haop.errors import HaopError, Refused
 from haop.system import state_file
 
 if TYPE_CHECKING:
-    from haop.drills.workload import DrillOptions
-
-Fault = Literal["kill", "stop", "pause", "partition"]  # the drills of haop drill failover
-_LONGEST_TEXT = 300
-_LARGEST_SCRIPT = 2**20
-
-if TYPE_CHECKING:
     from haop.cluster import Cluster
     from haop.drills.catalogue.base import Drill
+    from haop.drills.ledger import Ledger
     from haop.drills.measure import Result
     from haop.drills.report import Report
     from haop.drills.run import DrillRun, Plan
     from haop.drills.series import Suite
-
-if TYPE_CHECKING:
-    from haop.drills.ledger import Ledger
-    from haop.drills.report import Report
-    from haop.drills.series import Suite
+    from haop.drills.workload import DrillOptions
     from haop.project import Project
 
-PAGE = ".html"
+Fault = Literal["kill", "stop", "pause", "partition"]  # the drills of haop drill failover
+_MAX_TEXT_LENGTH = 300
+_MAX_SCRIPT_BYTES = 2**20
+_HTML = ".html"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,17 +68,17 @@ class RunOptions:
     reason: Annotated[str, typer.Option(metavar="TEXT", help="For the report: why it is run.")] = ""
 
     def check(self) -> None:
-        """Refuse what no report could hold, before anything is broken."""
+        """Refuse text that a report cannot store, before any fault is injected."""
         for text in (self.approved_by, self.ticket, self.reason):
-            if len(text) > _LONGEST_TEXT:
-                raise Refused(f"--approved-by, --ticket and --reason: at most {_LONGEST_TEXT} characters")
+            if len(text) > _MAX_TEXT_LENGTH:
+                raise Refused(f"--approved-by, --ticket and --reason: at most {_MAX_TEXT_LENGTH} characters")
             try:
                 text.encode()
             except UnicodeEncodeError as error:
                 raise Refused("--approved-by, --ticket and --reason: not valid UTF-8") from error
 
-    def of_drills(self) -> "DrillOptions":
-        """What the drills themselves need.
+    def drill_options(self) -> "DrillOptions":
+        """Convert the command-line options into `DrillOptions`.
 
         Raises:
             Refused: the SQL file or the duration cannot be used.
@@ -100,7 +93,7 @@ class RunOptions:
             raise Refused(f"--max-outage: {error}") from error
         if max_outage_seconds < 1:
             raise Refused("--max-outage: expected at least 1s: a busy machine alone can take so long")
-        script = _script(self.sql) if self.sql else ""
+        script = _read_script(self.sql) if self.sql else ""
         return DrillOptions(
             occasion=Occasion(actor(), self.approved_by, self.ticket, self.reason),
             load=Load(writers=self.clients, readers=self.readers, pace=1 / self.rate, script=script),
@@ -118,28 +111,28 @@ def runs_drills(command: Callable[..., None]) -> Callable[..., None]:
         for field in fields(RunOptions)
     ]
 
-    def called(*arguments: Any, **values: Any) -> None:  # other commands call it, too, with only some options
+    def wrapper(*arguments: Any, **values: Any) -> None:  # other commands call it, too, with only some options
         options = RunOptions(**{name: values.pop(name) for name in names & values.keys()})
         command(*arguments, **values, options=options)
 
-    called.__name__, called.__doc__ = command.__name__, command.__doc__
-    called.__annotations__ = {each.name: each.annotation for each in (*own, *shared)}
-    called.__signature__ = inspect.Signature([*own, *shared])  # type: ignore[attr-defined]  # what typer reads
-    return called
+    wrapper.__name__, wrapper.__doc__ = command.__name__, command.__doc__
+    wrapper.__annotations__ = {each.name: each.annotation for each in (*own, *shared)}
+    wrapper.__signature__ = inspect.Signature([*own, *shared])  # type: ignore[attr-defined]  # what typer reads
+    return wrapper
 
 
-def _script(file: Path) -> str:
-    if file.exists() and not file.is_file():  # a pipe would keep us waiting
+def _read_script(file: Path) -> str:
+    if file.exists() and not file.is_file():  # reading a pipe could block
         raise Refused(f"cannot read {file}: it is not a regular file")
     try:
         with file.open("rb") as opened:
-            content = opened.read(_LARGEST_SCRIPT + 1)
+            content = opened.read(_MAX_SCRIPT_BYTES + 1)
         text = content.decode()
     except OSError as error:
         raise Refused(f"cannot read {file}: {error.strerror}") from error
     except UnicodeDecodeError as error:
         raise Refused(f"cannot read {file}: not valid UTF-8") from error
-    if len(content) > _LARGEST_SCRIPT or not text.strip() or "\0" in text:
+    if len(content) > _MAX_SCRIPT_BYTES or not text.strip() or "\0" in text:
         raise Refused(f"cannot use {file}: expected SQL statements, at most 1 MiB")
     return text
 
@@ -148,23 +141,23 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
     """Run drills once the cluster is healthy and the operator has agreed; show the report, or a table of several.
 
     Args:
-        ctx: the command's.
-        drills: one after the other.
-        options: of the command.
-        all_possible: leave out what the cluster cannot run.
+        ctx: the command's context.
+        drills: the drills, in order.
+        options: the command's options.
+        all_possible: skip the drills that the cluster cannot run, instead of refusing.
     """
     from haop.cli.output.console import Steps
     from haop.drills import preflight
     from haop.drills.catalogue import require_known
     from haop.drills.run import DrillRun, Plan
 
-    check(options.output)
+    _check_outputs(options.output)
     options.check()
-    drill_options = options.of_drills()
+    drill_options = options.drill_options()
     cluster = open_cluster(ctx, changing="drill", guarded=True)
     require_known(cluster.project.spec.objectives)
     preflight.require_permission(cluster, given=options.allow_production)
-    healing.repair_if_interrupted(cluster, assume=options.yes)
+    cli_options.repair_if_interrupted(cluster, assume=options.yes)
     unavailable = {drill.name: reason for drill in drills if (reason := drill.obstacle(cluster))}
     if all_possible:
         drills = tuple(drill for drill in drills if drill.name not in unavailable)
@@ -179,7 +172,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
             f"{_question(cluster, plan, first)}\n{preflight.connected_clients(cluster, first.ledger.old_primary)}"
         )
         confirm_name(question, cluster.project.spec.name)
-    prepare(cluster.project)
+    _prepare_report_folder(cluster.project)
     reports: list[Report] = []
     try:
         reports.extend([first.run()] if len(drills) * options.repeat == 1 else plan.run(cluster, Steps()))
@@ -189,12 +182,12 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
             _show(cluster, plan.suite(reports, stopped), options)
         raise
     finally:
-        healing.warn_if_interrupted(cluster)
+        cli_options.warn_if_interrupted(cluster)
     _exit(_show(cluster, plan.suite(reports), options))
 
 
 def _announce(cluster: "Cluster", plan: "Plan", first: "DrillRun", options: RunOptions) -> None:
-    """How long several drills will take, and whether the operator's limit is too short for a failover."""
+    """Print the estimated duration, and warn if --max-outage is shorter than a failover."""
     from haop.drills.preflight import duration
     from haop.model.text import elapsed_seconds, seconds
 
@@ -223,7 +216,7 @@ def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Result"
 
     page = None
     try:
-        page = write(cluster.project, suite, options.output)
+        page = _write_outputs(cluster.project, suite, options.output)
     finally:  # files first: the terminal may be closed, and the results are shown even if a file could not be written
         if options.as_json:
             console.print_json(suite.subject.document())
@@ -236,15 +229,15 @@ def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Result"
     return suite.worst
 
 
-def _exit(word: "Result") -> None:
+def _exit(result: "Result") -> None:
     from haop.drills.measure import Result
 
-    if code := {Result.PASSED: 0, Result.MISSED: 3, Result.INCONCLUSIVE: 5}[word]:
+    if code := {Result.PASSED: 0, Result.MISSED: 3, Result.INCONCLUSIVE: 5}[result]:
         raise typer.Exit(code)
 
 
-def check(files: Sequence[Path] | None) -> None:
-    """Refuse files that could not be written, before anything is broken.
+def _check_outputs(files: Sequence[Path] | None) -> None:
+    """Refuse output files that cannot be written, before any fault is injected.
 
     Raises:
         Refused: the suffix names no format, or the folder does not exist.
@@ -252,7 +245,7 @@ def check(files: Sequence[Path] | None) -> None:
     from haop.drills import export
 
     for file in files or ():
-        if file.suffix not in {PAGE, *export.WRITERS}:
+        if file.suffix not in {_HTML, *export.WRITERS}:
             raise Refused(f"cannot write {file}: unknown format", hint="end the name with .html, .md or .xml")
         target = Path(os.path.realpath(file))  # it may be a link
         if not target.parent.is_dir():
@@ -261,11 +254,11 @@ def check(files: Sequence[Path] | None) -> None:
             raise Refused(f"cannot write {file}: permission denied, or it is a folder")
 
 
-def prepare(project: "Project") -> None:
-    """Create the folder of the reports, before anything is broken.
+def _prepare_report_folder(project: "Project") -> None:
+    """Create the folder of the reports, before any fault is injected.
 
     Raises:
-        Refused: that is not possible.
+        Refused: the folder cannot be created, or is not writable.
     """
     folder = project.state / "drills"
     try:
@@ -276,11 +269,11 @@ def prepare(project: "Project") -> None:
         raise Refused(f"cannot write reports to {folder}: {error.strerror}") from error
 
 
-def write(project: "Project", suite: "Suite", files: Sequence[Path] | None) -> Path | None:
+def _write_outputs(project: "Project", suite: "Suite", files: Sequence[Path] | None) -> Path | None:
     """Write the page of a single run or of a suite into the project's state, and the files that were asked for.
 
     Returns:
-        Where the page is; None if there was no run to tell of.
+        The path of the HTML report; None if no run completed.
 
     Raises:
         HaopError: a file cannot be written.
@@ -293,11 +286,11 @@ def write(project: "Project", suite: "Suite", files: Sequence[Path] | None) -> P
     if suite.reports:
         page = page_of(project, min(report.id for report in suite.reports))
         if not isinstance(suite.subject, Report):
-            page = page.with_name(f"{page.stem}-suite{PAGE}")
+            page = page.with_name(f"{page.stem}-suite{_HTML}")
             state_file.replace(page, suite_page(suite, lambda report: _ledger(project, report)))
     for file in files or ():
         try:
-            if file.suffix != PAGE:
+            if file.suffix != _HTML:
                 file.write_text(export.WRITERS[file.suffix](suite), encoding="utf-8")
             elif page:
                 file.write_bytes(page.read_bytes())

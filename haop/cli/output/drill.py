@@ -1,4 +1,4 @@
-"""Drills as rich draws them: one report, a series, past drills, the available faults. Pure."""
+"""Renders drills with rich: one report, a series, a suite, past drills, and the catalogue. Pure."""
 
 from collections.abc import Mapping, Sequence
 
@@ -16,7 +16,7 @@ from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
 from haop.drills.summary import HEADINGS, MEANINGS, AnomalousRow
 from haop.model.text import seconds, shortened, sparkline
 
-_VERDICTS = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONCLUSIVE: "bold yellow"}
+_STYLES = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONCLUSIVE: "bold yellow"}
 
 
 def drawn(results: Report | Series | Suite) -> RenderableType:
@@ -53,7 +53,7 @@ def series(runs: Series) -> RenderableType:
     for number, report in enumerate(runs.reports, 1):
         measured, primaries = report.measured, f"{report.old_primary} → {report.new_primary or 'none'}"
         figures = [seconds(getattr(measured, figure)) for figure in FIGURES]
-        table.add_row(str(number), Text(primaries), _word(report.verdict.word), *figures, str(len(measured.lost)))
+        table.add_row(str(number), Text(primaries), _styled(report.verdict.word), *figures, str(len(measured.lost)))
     table.add_row(*([""] * 7))
     spreads = [runs.spread(figure) for figure in FIGURES]
     for name in ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max"):
@@ -61,7 +61,7 @@ def series(runs: Series) -> RenderableType:
     table.add_row("sum", "", "", "", "", "", str(runs.lost))
     count = f"  {len(runs.reports)} of {runs.wanted} drills"
     stopped = f"; stopped: {runs.stopped}" if runs.stopped else ""
-    return Group(table, *_reasons(runs.reports), Text.assemble(_word(runs.worst, upper=True), count, stopped))
+    return Group(table, *_reasons(runs.reports), Text.assemble(_styled(runs.worst, upper=True), count, stopped))
 
 
 def _reasons(reports: Sequence[Report]) -> list[Text]:
@@ -76,10 +76,10 @@ def _reasons(reports: Sequence[Report]) -> list[Text]:
 def suite(runs: Suite) -> RenderableType:
     """A row for each drill, the reasons of those that did not pass, and the worst verdict."""
     drop = {"Passed": 3, "Longest gap": 4, "Read outage": 2, "Redundancy": 1}
-    columns = [Column(name, numeric=place > 1, drop_order=drop.get(name, 0)) for place, name in enumerate(HEADINGS)]
+    columns = [Column(name, numeric=index > 1, drop_order=drop.get(name, 0)) for index, name in enumerate(HEADINGS)]
     table = FittedTable(columns)
     for row in map(summary.row, runs.series):
-        verdict = _word(Result(row.verdict)) if row.verdict in list(Result) else Text(row.verdict, "dim")
+        verdict = _styled(Result(row.verdict)) if row.verdict in list(Result) else Text(row.verdict, "dim")
         table.add_row(row.name, verdict, *row.cells)
     reasons = _reasons(runs.reports)
     reasons += [
@@ -88,11 +88,11 @@ def suite(runs: Suite) -> RenderableType:
     stopped = f"  stopped: {runs.stopped}" if runs.stopped else ""
     if any(len(each.reports) > 1 for each in runs.series):
         reasons.insert(0, Text("of several runs: the median and the worst", "dim"))
-    return Group(table, *reasons, Text.assemble(_word(runs.worst, upper=True), stopped))
+    return Group(table, *reasons, Text.assemble(_styled(runs.worst, upper=True), stopped))
 
 
 def history(reports: Sequence[Report]) -> FittedTable:
-    """Past drills. The id is never cut: it is copied into haop drill show."""
+    """Past drills. The id is never truncated, because operators copy it into haop drill show."""
     pages = any(report.application for report in reports)
     failed = [Column("Page outage", numeric=True, drop_order=2)] if pages else []
     table = FittedTable(
@@ -112,7 +112,7 @@ def history(reports: Sequence[Report]) -> FittedTable:
             Text(report.id),
             f"{report.at.astimezone():%Y-%m-%d %H:%M:%S}",
             Text(f"{report.fault} {report.old_primary}"),
-            _word(report.verdict.word),
+            _styled(report.verdict.word),
             seconds(measured.write_recovery_seconds),
             *([_pages_failed(report.application)] if pages else []),
             f"{len(measured.lost)} of {measured.acknowledged_writes:,}",
@@ -121,7 +121,7 @@ def history(reports: Sequence[Report]) -> FittedTable:
 
 
 def rows(found: Sequence[AnomalousRow]) -> RenderableType:
-    """Rows that are not as they should be; columns without any entry are left out."""
+    """A table of anomalous rows; empty columns are omitted."""
     columns = {
         "Client": [row.client or "" for row in found],
         "Ended": ["" if row.seconds is None else f"{row.seconds:+.3f} s" for row in found],
@@ -133,8 +133,8 @@ def rows(found: Sequence[AnomalousRow]) -> RenderableType:
     drop = {"WAL in .haop/salvage": 1, "Client": 2, "Ended": 3}
     others = [Column(name, numeric=name == "Ended", drop_order=drop.get(name, 0)) for name in shown]
     table = FittedTable([Column("Row", numeric=True), Column("What"), *others])
-    for place, row in enumerate(found):
-        table.add_row(str(row.id), row.kind, *(Text(cells[place]) for cells in shown.values()))
+    for index, row in enumerate(found):
+        table.add_row(str(row.id), row.kind, *(Text(cells[index]) for cells in shown.values()))
     kinds = dict.fromkeys(row.kind for row in found)
     return Group(table, *(Text(f"{kind}: {MEANINGS[kind]}", "dim") for kind in kinds))
 
@@ -156,17 +156,17 @@ def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
     return Group(table, Text("run one: haop drill run NAME; all: haop drill suite", "dim"))
 
 
-def _word(word: Result, *, upper: bool = False) -> Text:
-    return Text(word.upper() if upper else word, _VERDICTS[word])
+def _styled(result: Result, *, upper: bool = False) -> Text:
+    return Text(result.upper() if upper else result, _STYLES[result])
 
 
 def _timeline(drill: Report) -> Text:
     lines = []
     for at, event, node, source in drill.events:
-        said = f"  ({source})" if source else ""
+        origin = f"  ({source})" if source else ""
         lines.append(
             Text.assemble(
-                (f"{at:+8.2f} s  ", "dim"), (f"{shortened(node or ''):6}", "bold"), shortened(event), (said, "dim")
+                (f"{at:+8.2f} s  ", "dim"), (f"{shortened(node or ''):6}", "bold"), shortened(event), (origin, "dim")
             )
         )
     return Text("\n").join(lines)
@@ -206,7 +206,7 @@ def _pages_failed(pages: Application | None) -> str:
 def _verdict(drill: Report) -> Text:
     settings = drill.settings
     line = Text.assemble(
-        (drill.verdict.word.upper(), _VERDICTS[drill.verdict.word]),
+        (drill.verdict.word.upper(), _STYLES[drill.verdict.word]),
         f"  {drill.fault}{'' if drill.new_primary else ':'} {summary.outcome(drill)}",
         f" · PostgreSQL {settings['postgres']}, {settings['engine']}, {settings['runtime']}, {settings['durability']}",
     )

@@ -1,4 +1,4 @@
-"""The catalogue of drills, grouped by what they break."""
+"""The catalogue of drills, grouped by what they break. Begin with `Drill` in `base.py`."""
 
 from haop.drills.catalogue import hosts, network, planned, processes, restore
 from haop.drills.catalogue.base import Drill
@@ -17,7 +17,7 @@ def require_known(objectives: Objectives) -> None:
     """Refuse `[objectives.NAME]` for a drill that does not exist: it would have no effect.
 
     Raises:
-        BadConfiguration: there is one.
+        BadConfiguration: haop.toml names an unknown drill.
     """
     for name in objectives.by_drill:
         if name not in drills():
@@ -29,7 +29,7 @@ def find(name: str) -> Drill:
     """The drill with that name.
 
     Raises:
-        Refused: there is none.
+        Refused: the name is unknown.
     """
     if name not in drills():
         raise Refused(f"there is no drill '{name}'{nearest(name, drills())}", hint="haop drill list")

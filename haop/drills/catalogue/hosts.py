@@ -6,11 +6,11 @@ from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import State
 
-_SECONDS = 10.0
+_OUTAGE_SECONDS = 10.0
 
 
 class HostDown(Drill):
-    """Its network goes silent first, so that nobody is told that a connection has ended: as without power."""
+    """Cuts the network before the kill, so that peers receive no FIN or RST, as in a power failure."""
 
     name = "host-down"
     does = "kills everything on the primary's host, its member of etcd too, and cuts its network, at most for 60 s"
@@ -20,22 +20,20 @@ class HostDown(Drill):
     hangs = True
 
     def obstacle(self, cluster: Cluster) -> str | None:
-        """It needs hosts that can fail alone."""
+        """Requires hosts that can fail independently."""
         if machines := cluster.runtime.machines:
             return machines.obstacle
         return "all nodes are on one machine: power-cut is the drill for that"
 
     def inject(self, stage: Stage) -> None:
-        """Switch it off."""
         stage.machines.power_off(stage.target)
 
     def undo(self, stage: Stage) -> None:
-        """Switch it on."""
         stage.machines.clear_faults()
 
 
 class EtcdMember(Drill):
-    """The others are a majority."""
+    """The remaining etcd members keep the quorum."""
 
     name = "etcd-member"
     does = "kills one member of etcd, and starts it after 10 s"
@@ -46,36 +44,32 @@ class EtcdMember(Drill):
     witnesses = (Source.RUNTIME,)
 
     def obstacle(self, cluster: Cluster) -> str | None:
-        """It needs others that go on."""
+        """Requires more than one etcd member."""
         if not (members := cluster.project.spec.voters):
             return "this cluster has no etcd"
         return "etcd has one member; etcd-majority is the drill for that" if len(members) == 1 else None
 
-    def killed(self, cluster: Cluster) -> tuple[str, ...]:
-        """The members that it kills."""
+    def members_to_kill(self, cluster: Cluster) -> tuple[str, ...]:
+        """The etcd members to kill."""
         return cluster.project.spec.voters[:1]
 
     def inject(self, stage: Stage) -> None:
-        """Kill them."""
-        stage.machines.interrupt(self.killed(stage.cluster))
+        stage.machines.interrupt(self.members_to_kill(stage.cluster))
 
     def proof(self, stage: Stage) -> str | None:
-        """Whether they have ended."""
-        names = self.killed(stage.cluster)
-        ended = all(stage.cluster.runtime.state(name).state is State.STOPPED for name in names)
-        return f"goes on without {' and '.join(names)}" if ended else None
+        names = self.members_to_kill(stage.cluster)
+        stopped = all(stage.cluster.runtime.state(name).state is State.STOPPED for name in names)
+        return f"goes on without {' and '.join(names)}" if stopped else None
 
     def react(self, stage: Stage) -> None:
-        """Nobody needs to react."""
-        stage.hold(_SECONDS)
+        stage.hold(_OUTAGE_SECONDS)
 
     def undo(self, stage: Stage) -> None:
-        """Start them."""
         stage.machines.clear_faults()
 
 
 class EtcdMajority(EtcdMember):
-    """Patroni cannot elect anybody now; the primary asks the other nodes instead, and stays."""
+    """Without a quorum Patroni cannot hold an election; failsafe mode keeps the primary while it reaches all nodes."""
 
     name = "etcd-majority"
     does = "kills most members of etcd, and starts them after 10 s"
@@ -83,10 +77,9 @@ class EtcdMajority(EtcdMember):
     expects = "the primary stays primary, because all nodes still see it (failsafe mode); clients notice nothing"
 
     def obstacle(self, cluster: Cluster) -> str | None:
-        """It needs etcd."""
         return None if cluster.project.spec.hosts else "this cluster has no etcd"
 
-    def killed(self, cluster: Cluster) -> tuple[str, ...]:
+    def members_to_kill(self, cluster: Cluster) -> tuple[str, ...]:
         """More than half of the members."""
         members = cluster.project.spec.voters
         return members[: len(members) // 2 + 1]

@@ -9,7 +9,7 @@ from haop.system.progress import UNSEEN
 
 
 class Nothing(Drill):
-    """The same clients, and no fault."""
+    """The baseline: the same workload without a fault."""
 
     name = "null"
     does = "breaks nothing"
@@ -19,15 +19,14 @@ class Nothing(Drill):
     witnesses = ()
 
     def inject(self, stage: Stage) -> None:
-        """Nothing."""
+        pass
 
     def react(self, stage: Stage) -> None:
-        """Watch."""
         stage.hold(5)
 
 
 class Switchover(Drill):
-    """What `haop switchover` does."""
+    """Runs `haop switchover` under load."""
 
     name = "switchover"
     does = "moves the primary role to a standby; the old primary becomes its standby"
@@ -37,7 +36,7 @@ class Switchover(Drill):
     witnesses = (Source.OBSERVER,)
 
     def inject(self, stage: Stage) -> None:
-        """Nothing is broken."""
+        pass
 
     def react(self, stage: Stage) -> None:
         """Switch over; the guard is idle meanwhile."""
@@ -49,7 +48,7 @@ class Switchover(Drill):
 
 
 class RollingRestart(Drill):
-    """What `haop restart --rolling` does."""
+    """Runs `haop restart --rolling` under load."""
 
     name = "rolling-restart"
     does = "restarts the standbys, switches over, and restarts the old primary"
@@ -59,7 +58,7 @@ class RollingRestart(Drill):
     witnesses = (Source.OBSERVER,)
 
     def inject(self, stage: Stage) -> None:
-        """Nothing is broken."""
+        pass
 
     def react(self, stage: Stage) -> None:
         """Restart; the guard is idle meanwhile."""

@@ -14,9 +14,9 @@ from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
 
-_ALONE_SECONDS = 1.0
+_STANDBY_DOWN_SECONDS = 1.0
 
-_NAME = PrimaryEndpoint.name
+_ENDPOINT = PrimaryEndpoint.name
 
 
 class Kill(Drill):
@@ -29,7 +29,6 @@ class Kill(Drill):
     fails_over = True
 
     def inject(self, stage: Stage) -> None:
-        """Kill it."""
         stage.cluster.runtime.kill(stage.target)
 
 
@@ -43,12 +42,11 @@ class Stop(Drill):
     fails_over = True
 
     def inject(self, stage: Stage) -> None:
-        """Stop it."""
         stage.cluster.runtime.stop(stage.target)
 
 
 class Crash(Drill):
-    """A container whose first process ends is started again by Docker, unless the guard is quicker."""
+    """Docker restarts a container whose main process exits, unless the guard fences it first."""
 
     name = "crash"
     does = "ends the primary's server from within its container; Docker's restart policy restarts it"
@@ -62,17 +60,16 @@ class Crash(Drill):
         return f"the {cluster.project.spec.runtime} runtime has no restart policy"
 
     def inject(self, stage: Stage) -> None:
-        """End it."""
-        end = queries.end_server if stage.cluster.deployment.has_guard else queries.end_patroni
-        end(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
+        crash = queries.crash_server if stage.cluster.deployment.has_guard else queries.kill_patroni
+        crash(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
 
     def react(self, stage: Stage) -> None:
-        """Whoever is quicker."""
+        """Wait for recovery, by Docker's restart or by the guard's failover."""
         stage.bring_up()
 
 
 class Pause(Drill):
-    """Its processes are frozen, and continue later."""
+    """Suspends the primary's processes, and resumes them later."""
 
     name = "pause"
     does = "freezes the primary's processes: connections stay open, and nothing answers"
@@ -83,17 +80,16 @@ class Pause(Drill):
     freezes = True
 
     def inject(self, stage: Stage) -> None:
-        """Freeze them."""
         stage.cluster.runtime.pause(stage.target)
 
     def undo(self, stage: Stage) -> None:
-        """Let them continue: a primary that was not fenced would accept writes now."""
+        """Resume the node, and wait: an unfenced primary would accept writes at this point."""
         stage.cluster.runtime.resume(stage.target)
         stage.hold(0.5)
 
 
 class OutOfMemory(Drill):
-    """PostgreSQL then ends all sessions, and recovers in place: one of them may have damaged the shared memory."""
+    """Kills one backend. Since shared memory may be corrupt, PostgreSQL terminates all sessions and recovers."""
 
     name = "out-of-memory"
     does = "kills one session of the primary (SIGKILL), as the kernel does when memory runs out"
@@ -104,7 +100,6 @@ class OutOfMemory(Drill):
     witnesses = (Source.OBSERVER,)
 
     def inject(self, stage: Stage) -> None:
-        """Kill one of haop's own."""
         queries.kill_session(stage.cluster.runtime.endpoint(stage.target), stage.cluster.accounts.admin)
 
 
@@ -118,13 +113,12 @@ class PowerCut(Drill):
     ends_all = True
 
     def inject(self, stage: Stage) -> None:
-        """Kill them, the primary first."""
+        """Kill all nodes, the primary first."""
         names = {node.name for node in stage.cluster.project.spec.nodes}
         for name in (stage.target, *sorted(names - {stage.target})):
             stage.cluster.runtime.kill(name)
 
     def react(self, stage: Stage) -> None:
-        """Start them."""
         stage.bring_up()
 
 
@@ -133,24 +127,23 @@ class Standby(Drill):
 
     name = "standby"
     does = "kills all processes of a standby (SIGKILL), then starts it"
-    rehearses = "a crash, or an update, of the machine that nobody writes to"
+    rehearses = "a crash, or an update, of a standby's machine"
     expects = (
         "it is restarted; clients notice nothing, but with durability sync and no other standby writes wait for it"
     )
     on_standby = True
 
     def inject(self, stage: Stage) -> None:
-        """Kill it."""
         stage.cluster.runtime.kill(stage.target)
 
     def react(self, stage: Stage) -> None:
-        """Start it, or wait until the guard has: nobody else ends the wait of a synchronous primary without standby."""
-        stage.hold(_ALONE_SECONDS)
+        """Start the standby, or wait for the guard to: until then commits block if it is the only sync standby."""
+        stage.hold(_STANDBY_DOWN_SECONDS)
         stage.bring_up()
 
 
 class StartedByHand(Drill):
-    """Two are in a hurry: the operator and the guard."""
+    """An operator's manual restart races with the guard's failover."""
 
     name = "started-by-hand"
     does = "kills the primary, and starts it again at once, as an operator would"
@@ -158,18 +151,17 @@ class StartedByHand(Drill):
     expects = "one primary, old or new; never two, and no write is lost"
 
     def inject(self, stage: Stage) -> None:
-        """Kill it."""
         stage.cluster.runtime.kill(stage.target)
 
     def react(self, stage: Stage) -> None:
-        """Start it. What is fenced refuses to start as primary."""
+        """Start the old primary. If it is already fenced, it refuses to start as primary."""
         stage.cluster.runtime.start(stage.cluster.services()[stage.target])
         stage.note("started by hand", stage.target)
         stage.bring_up()
 
 
 class GuardKilled(Drill):
-    """The primary is fenced, and no standby is promoted yet."""
+    """Kills the guard in the middle of a failover, between the fence and the promotion."""
 
     name = "guard-killed"
     does = "kills the primary, then the guard as soon as it has fenced the primary; starts the guard again after 2 s"
@@ -179,9 +171,8 @@ class GuardKilled(Drill):
     predictable = False
 
     def obstacle(self, cluster: Cluster) -> str | None:
-        """It needs a guard."""
-        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
-        return None if watched else "no guard is running, or it is paused"
+        guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        return None if guarded else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
         """Kill the primary. The promotion would follow the fence within milliseconds, so the guard is made to wait."""
@@ -207,12 +198,12 @@ class GuardKilled(Drill):
         stage.take_over()
 
     def undo(self, stage: Stage) -> None:
-        """Start a guard: without one nobody would complete the failover."""
+        """Ensure that a guard runs, so that the failover completes."""
         process.ensure(stage.cluster.project)
 
 
 class EndpointKilled(Drill):
-    """Every node is well, and no application that knows one host can write."""
+    """All nodes stay healthy, but clients that connect through the endpoint cannot write."""
 
     name = "endpoint-killed"
     does = "kills the endpoint, through which the clients write"
@@ -223,31 +214,29 @@ class EndpointKilled(Drill):
     witnesses = (Source.RUNTIME,)
 
     def obstacle(self, cluster: Cluster) -> str | None:
-        """It needs an endpoint on this machine, and a guard."""
-        if _NAME not in cluster.project.spec.sidecars:
+        if _ENDPOINT not in cluster.project.spec.sidecars:
             return "this machine has no endpoint"
-        watched = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
-        return None if watched else "no guard is running, or it is paused"
+        guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        return None if guarded else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
-        """The guard waits until the runtime has confirmed it."""
+        """Kill the endpoint, and hold the guard until the runtime has confirmed the kill."""
         stage.until_undone.enter_context(guard_hold.hold(stage.cluster.project, "drill"))
         stage.strike()
-        stage.cluster.runtime.kill(_NAME)
+        stage.cluster.runtime.kill(_ENDPOINT)
 
     def proof(self, stage: Stage) -> str | None:
-        """Of the endpoint, not of a node."""
-        return None if stage.cluster.runtime.state(_NAME).state is State.RUNNING else "has lost its endpoint"
+        """Check the state of the endpoint instead of a node."""
+        return None if stage.cluster.runtime.state(_ENDPOINT).state is State.RUNNING else "has lost its endpoint"
 
     def react(self, stage: Stage) -> None:
-        """Wait for the guard."""
         stage.until_undone.close()
-        stage.hold(0.1)  # answers that were on their way
+        stage.hold(0.1)  # let responses in flight arrive
         stage.await_writes("the guard to start the endpoint")
 
     def undo(self, stage: Stage) -> None:
-        """If the guard has not."""
-        stage.cluster.runtime.start(stage.cluster.services()[_NAME])
+        """Start the endpoint, in case the guard has not."""
+        stage.cluster.runtime.start(stage.cluster.services()[_ENDPOINT])
 
 
 DRILLS = (

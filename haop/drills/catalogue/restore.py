@@ -1,4 +1,4 @@
-"""A restore beside the cluster, while clients use it."""
+"""The restore drill: a point-in-time restore into a temporary copy, while clients use the cluster."""
 
 import time
 from itertools import chain
@@ -24,7 +24,7 @@ _ARCHIVE_SECONDS = 60.0
 
 
 class Restore(Drill):
-    """Restores the newest backup, recovers it into the middle of the clients' writes, and checks what is there."""
+    """Restores the newest backup, recovers it to an LSN in the middle of the clients' writes, and verifies the rows."""
 
     name = "restore"
     does = "restores the newest backup beside the cluster, to a moment during the drill, and deletes the copy"
@@ -43,22 +43,21 @@ class Restore(Drill):
         return None
 
     def inject(self, stage: Stage) -> None:
-        """Nothing: `react` does it."""
+        """No fault: `react` runs the restore."""
 
     def react(self, stage: Stage) -> None:
-        """Choose a position, let the clients write for another moment, then restore."""
-        stage.ledger.restoration = restore(stage)
+        stage.ledger.restoration = _restore_and_verify(stage)
 
 
-def restore(stage: Stage) -> Restoration:
-    """Choose a position, let the clients write for another moment, then restore a copy that ends there."""
+def _restore_and_verify(stage: Stage) -> Restoration:
+    """Create a restore point, let the clients write for another second, then restore a copy up to that point."""
     primary = stage.ledger.old_primary
-    with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as link:
+    with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as connection:
         before = time.monotonic()
-        target = replication.restore_point(link, "haop drill")
+        target = replication.restore_point(connection, "haop drill")
         after = time.monotonic()
         wait_until(
-            lambda: replication.has_sent(link, ARCHIVE, target),
+            lambda: replication.has_sent(connection, ARCHIVE, target),
             deadline=_ARCHIVE_SECONDS,
             pause=0.02,
             waiting_for="the archive to receive the target",
@@ -66,9 +65,9 @@ def restore(stage: Stage) -> Restoration:
         )
         lag = time.monotonic() - before
     stage.note("the target of the restore", primary, at=before)
-    stage.hold(1)  # the clients write what the copy must not have
-    backup, damage, rows = _restored(stage, Target(lsn=target))
-    needed, forbidden = _expected(stage.ledger, before, after)
+    stage.hold(1)  # the clients write rows that the copy must not contain
+    backup, damage, rows = _restore_copy(stage, Target(lsn=target))
+    needed, forbidden = _expected_rows(stage.ledger, before, after)
     return Restoration(
         backup=backup,
         expected=len(needed),
@@ -79,8 +78,8 @@ def restore(stage: Stage) -> Restoration:
     )
 
 
-def _restored(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
-    """The newest backup, what is damaged, and the clients' rows in the copy."""
+def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
+    """Restore a copy; returns the id of the newest backup, a description of any damage, and the clients' rows."""
     service = BackupService.of(stage.cluster)
     newest = choice.route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
@@ -91,18 +90,18 @@ def _restored(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
         return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
     service.run("drilled", recovery.choice.backup.id)
     damage = "" if found.whole else "pg_amcheck found damage in the restored copy"
-    if recovery.warnings:  # an older backup has taken its place
+    if recovery.warnings:  # the restore fell back to an older backup
         damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"
     return newest, damage, queries.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
 
 
-def _expected(ledger: Ledger, before: float, after: float) -> tuple[frozenset[int], frozenset[int]]:
+def _expected_rows(ledger: Ledger, before: float, after: float) -> tuple[frozenset[int], frozenset[int]]:
     """The rows that a copy must have, and those that it must not have.
 
     Args:
-        ledger: of the drill.
-        before: a moment before the target was chosen.
-        after: a moment after that.
+        ledger: the drill's operations.
+        before: a time just before the restore point was created.
+        after: a time just after it was created.
     """
     writes = [*chain.from_iterable(log for log in ledger.writers if log not in ledger.transaction_writers)]
     return (

@@ -1,5 +1,6 @@
--- Who is connected besides haop, how often, and since when in one transaction, in seconds? Parameter: the roles that
--- only haop uses. It shares the superuser with people; only they could call themselves haop there.
+-- Sessions other than haop's: role, application_name, count, and age of the oldest transaction in seconds.
+-- Parameter: the roles that only haop uses. Administrators share the superuser with haop, so its sessions are filtered
+-- by application_name, which only a superuser could fake there.
 -- PostgreSQL 15 and newer.
 SELECT
     usename,

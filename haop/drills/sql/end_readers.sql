@@ -1,5 +1,5 @@
--- End the sessions with a lock on the tables of a drill, which would keep them from being dropped. They are nobody
--- else's; a session that has read them in an open transaction keeps the lock until that ends. PostgreSQL 15 and newer.
+-- Terminate the sessions that hold a lock on the drill's tables and would block the DROP. Only haop needs these tables,
+-- but any open transaction that has read them keeps its lock. PostgreSQL 15 and newer.
 SELECT pg_terminate_backend(pid)
 FROM pg_locks
 WHERE pid <> pg_backend_pid()

@@ -1,4 +1,4 @@
--- How many more clients that are no superuser can connect. reserved_connections: since PostgreSQL 16.
+-- Free connection slots for non-superusers. reserved_connections: since PostgreSQL 16.
 SELECT sum(CASE name WHEN 'max_connections' THEN setting::int ELSE -setting::int END)
        - (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend')
 FROM pg_settings
