@@ -32,7 +32,7 @@ def junit(runs: Suite) -> str:
         for series in runs.series
         for number in range(len(series.reports) + 1, series.wanted + 1)
     ]
-    results = [report.verdict.word for _, report in reports]
+    results = [report.verdict.result for _, report in reports]
     counts = {
         "tests": len(reports) + len(missing) + len(runs.unavailable),
         "failures": results.count(Result.MISSED),
@@ -45,7 +45,7 @@ def junit(runs: Suite) -> str:
         length = report.bucket_span[1] - report.bucket_span[0]
         case = ET.SubElement(suite, "testcase", classname="haop.drill", name=name, time=f"{length:.3f}")
         reasons = shortened("\n".join(report.verdict.reasons))
-        if kind := _JUNIT_TAGS.get(report.verdict.word):
+        if kind := _JUNIT_TAGS.get(report.verdict.result):
             ET.SubElement(case, kind, message=reasons.partition("\n")[0]).text = reasons
         ET.SubElement(case, "system-out").text = f"{report.id}: {summary.headline(report)}"
     for name in missing:
@@ -70,7 +70,7 @@ def markdown(runs: Suite) -> str:
 
 
 def _reasons(report: Report) -> str:
-    return f"- **{report.fault}** {report.verdict.word}: {_escape('; '.join(report.verdict.reasons))}"
+    return f"- **{report.fault}** {report.verdict.result}: {_escape('; '.join(report.verdict.reasons))}"
 
 
 def _escape(text: str) -> str:

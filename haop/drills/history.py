@@ -13,7 +13,7 @@ from typing import Any
 from haop.drills.ledger import Effects, Restoration
 from haop.drills.measure import ClientFigures, Measurement, Result, Verdict
 from haop.drills.report import SCHEMA, Application, Event, Expected, Report
-from haop.drills.workload import Occasion
+from haop.drills.workload import AuditDetails
 from haop.errors import HaopError, Refused
 from haop.model.config.table import nearest
 from haop.model.text import seconds
@@ -164,9 +164,9 @@ def _report(fields: _Fields) -> Report:
     )
 
 
-def _occasion(document: dict[str, Any] | None) -> Occasion:
-    fields = _Fields(document or asdict(Occasion()))
-    return Occasion(*(fields.take(key, str) for key in ("operator", "approved_by", "ticket", "reason")))
+def _occasion(document: dict[str, Any] | None) -> AuditDetails:
+    fields = _Fields(document or asdict(AuditDetails()))
+    return AuditDetails(*(fields.take(key, str) for key in ("operator", "approved_by", "ticket", "reason")))
 
 
 def _expected(document: dict[str, Any] | None) -> Expected:
@@ -309,7 +309,7 @@ def _comparable(one: Report, other: Report) -> bool:
 
 
 def _regression(last: Report, before: Sequence[Report]) -> str | None:
-    if last.verdict.word is Result.MISSED and any(each.verdict.word is Result.PASSED for each in before):
+    if last.verdict.result is Result.MISSED and any(each.verdict.result is Result.PASSED for each in before):
         return "; ".join(last.verdict.reasons)
     measured = [each for each in map(_outage, before) if each < math.inf]
     now, usual = _outage(last), median(measured) if measured else math.inf

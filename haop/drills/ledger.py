@@ -165,7 +165,7 @@ class Source(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class ClusterEvent:
     """An event in the cluster during the drill."""
 
     at: float
@@ -248,7 +248,7 @@ class Ledger:
     readers: list[Log] = field(default_factory=list)
     idle: Log = field(default_factory=lambda: Log("idle client"))
     unexpected: list[int] = field(default_factory=list)
-    moments: list[Moment] = field(default_factory=list)
+    moments: list[ClusterEvent] = field(default_factory=list)
     pages: list[Page] = field(default_factory=list)
     write_targets: list[WriteTarget] = field(default_factory=list)
     restoration: "Restoration | None" = None
@@ -369,7 +369,7 @@ def _decode(lines: Iterator[Any]) -> Ledger:
     ledger = Ledger(
         witnesses=[Source(each) for each in first["witnesses"]],
         **{name: first[name] for name in _PLAIN_FIELDS},
-        moments=[Moment(**{**moment, "source": Source(moment["source"])}) for moment in first["moments"]],
+        moments=[ClusterEvent(**{**moment, "source": Source(moment["source"])}) for moment in first["moments"]],
         pages=[Page(**page) for page in first["pages"]],
         write_targets=[WriteTarget(**target) for target in first["write_targets"]],
         lists=_lists(first["lists"]),

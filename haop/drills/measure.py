@@ -243,7 +243,7 @@ class Result(StrEnum):
 class Verdict:
     """The result of a drill, with the reasons unless it passed."""
 
-    word: Result
+    result: Result
     reasons: tuple[str, ...] = ()
 
 

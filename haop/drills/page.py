@@ -115,7 +115,7 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
         headings=summary.HEADINGS,
         rows=[summary.row(series) for series in suite.series],
         runs=len(reports),
-        passed=sum(report.verdict.word is Result.PASSED for report in reports),
+        passed=sum(report.verdict.result is Result.PASSED for report in reports),
         lost=sum(series.lost for series in suite.series),
         begun=min(report.at for report in reports),
         ended=max(report.at for report in reports),

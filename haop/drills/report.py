@@ -16,7 +16,7 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Page
 from haop.drills.measure import Measurement, Verdict, acknowledged_per_bucket, judge, measure
 from haop.drills.stage import Stage
-from haop.drills.workload import DrillOptions, Occasion, Route
+from haop.drills.workload import AuditDetails, DrillOptions, Route
 from haop.model.config.drills import Objectives
 from haop.model.server import Server, version
 from haop.system import state_file
@@ -203,7 +203,7 @@ class Report:
     salvaged_bytes: int | None = None  # WAL that only the dead primary had; None if unknown
     application: Application | None = None  # if haop.toml names pages of one
     # Reports of earlier versions do not have these.
-    occasion: Occasion = field(default_factory=Occasion)
+    occasion: AuditDetails = field(default_factory=AuditDetails)
     expected: Expected = field(default_factory=Expected)
     took_seconds: float | None = None  # from the health check to the report
 
@@ -225,7 +225,7 @@ class Report:
             "id": self.id,
             "at": self.at.isoformat(timespec="milliseconds"),
             "cluster": self.cluster,
-            "verdict": str(self.verdict.word),
+            "verdict": str(self.verdict.result),
             "reasons": list(self.verdict.reasons),
             "fault": self.fault,
             "old_primary": self.old_primary,

@@ -90,7 +90,7 @@ class DrillRun:
                 report = compile_report(self)
                 page = run_page(report, self.ledger, history.collect(self.cluster.project, report))
                 state_file.replace(page_of(self.cluster.project, report.id), page)
-            outcome.detail = "; ".join(filter(None, (str(report.verdict.word), report.summary, saved)))
+            outcome.detail = "; ".join(filter(None, (str(report.verdict.result), report.summary, saved)))
         return report
 
     @property
@@ -103,13 +103,13 @@ class DrillRun:
         """The objectives for this drill. If all nodes go down, reads may by default take as long as writes."""
         asked = self.cluster.project.spec.objectives
         found = asked.of(self.drill.name)
-        if self.drill.name in asked.by_drill or not self.drill.ends_all:
+        if self.drill.name in asked.by_drill or not self.drill.stops_all_nodes:
             return found
         return replace(found, read_recovery_seconds=max(found.read_recovery_seconds, found.write_recovery_seconds))
 
     def require_steady_state(self) -> None:
         """Refuse a cluster without healthy replication: its figures would mean something else."""
-        if reason := self.drill.obstacle(self.cluster):
+        if reason := self.drill.unsupported_reason(self.cluster):
             raise Refused(reason, hint="the drills that this cluster can run: haop drill list")
         assessment = status.observe(self.cluster)
         # The clients of a drill connect like the application.
@@ -226,7 +226,7 @@ class DrillRun:
         wanted = load.writers / load.pace
         asked = (load.writers, load.pace) != (DEFAULT_LOAD.writers, DEFAULT_LOAD.pace)
         if asked and per_second < wanted / 2:
-            self.stage.doubt(
+            self.stage.mark_inconclusive(
                 f"before the fault the clients wrote only {per_second:.0f} of the {wanted:.0f} rows per second that "
                 "were asked for: is this machine overloaded?"
             )
@@ -240,7 +240,7 @@ class DrillRun:
         could start after it was undone, and stay.
         """
         intent.write(self.cluster.project, replace(record, fault=self.drill.name))
-        self.stage.strike()
+        self.stage.mark_fault_start()
         try:
             with defer_signals():
                 self.drill.inject(self.stage)
@@ -248,17 +248,20 @@ class DrillRun:
             self.confirm_fault()
             yield
         finally:
-            self.stage.until_undone.close()
+            self.stage.fault_resources.close()
             self.drill.undo(self.stage)
 
     def confirm_fault(self) -> None:
         """Record the evidence of the fault from a witness such as the runtime. Docker may report it with a delay."""
         if source := next((each for each in self.drill.witnesses if each is not Source.OBSERVER), None):
             with suppress(DeadlineExceeded):
-                proof = wait_until(
-                    lambda: self.drill.proof(self.stage), deadline=_CONFIRM_SECONDS, pause=0.01, waiting_for="the fault"
+                evidence = wait_until(
+                    lambda: self.drill.evidence(self.stage),
+                    deadline=_CONFIRM_SECONDS,
+                    pause=0.01,
+                    waiting_for="the fault",
                 )
-                self.stage.note(proof, self.ledger.target, source=source)
+                self.stage.note(evidence, self.ledger.target, source=source)
 
     def react(self) -> None:
         """Wait for the cluster's reaction, or perform the planned operation."""

@@ -62,13 +62,13 @@ class Series:
     def worst(self) -> Result:
         """The worst verdict; a missing run counts as inconclusive."""
         missing = [Result.INCONCLUSIVE] * (self.wanted - len(self.reports))
-        return worst([*(report.verdict.word for report in self.reports), *missing])
+        return worst([*(report.verdict.result for report in self.reports), *missing])
 
     @property
     def worst_run(self) -> Report:
         """Of the runs with the worst verdict, the one whose writes failed longest."""
-        found = worst([report.verdict.word for report in self.reports])
-        runs = [report for report in self.reports if report.verdict.word is found]
+        found = worst([report.verdict.result for report in self.reports])
+        runs = [report for report in self.reports if report.verdict.result is found]
         return max(runs, key=lambda report: _or_infinity(report.measured.write_recovery_seconds))
 
     def spread(self, figure: str) -> Spread:
@@ -134,7 +134,7 @@ def _summary(report: Report) -> dict[str, Any]:
     measured = report.measured
     return {
         "id": report.id,
-        "verdict": str(report.verdict.word),
+        "verdict": str(report.verdict.result),
         "reasons": list(report.verdict.reasons),
         "old_primary": report.old_primary,
         "new_primary": report.new_primary,

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TypeVar
 
 from haop.cluster import Cluster
-from haop.drills.ledger import Ledger, Moment, Source
+from haop.drills.ledger import ClusterEvent, Ledger, Source
 from haop.engines.base import REJOIN_SECONDS
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.guard import process
@@ -52,7 +52,7 @@ class Stage:
         self.guarded = False  # whether a guard promotes the standby
         self.new_primary: str | None = None  # if the role has moved
         self.salvaged_bytes: int | None = None
-        self.until_undone = ExitStack()  # resources of the fault; closed before `Drill.undo`
+        self.fault_resources = ExitStack()  # resources of the fault; closed before `Drill.undo`
         self.nodes = {node.name: cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes}
         self.network = Network(self.nodes)  # used only by drills with `through_network`
         self.observer = Observer(ledger, self.nodes, cluster.accounts.admin)
@@ -94,23 +94,23 @@ class Stage:
 
     @property
     def machines(self) -> Machines:
-        """Host-level faults; only for drills whose `obstacle` requires several hosts."""
+        """Host-level faults; only for drills whose `unsupported_reason` requires several hosts."""
         machines = self.cluster.runtime.machines
         assert machines
         return machines
 
     def note(self, event: str, node: str, *, at: float | None = None, source: Source = Source.DRILL) -> None:
         """Record an event in the cluster, by default with the current time."""
-        moment = Moment(time.monotonic() if at is None else at, event, node, source)
+        moment = ClusterEvent(time.monotonic() if at is None else at, event, node, source)
         if event == "promoted":
             self.ledger.promoted_at = moment.at
         self.ledger.moments.append(moment)
 
-    def doubt(self, reason: str) -> None:
+    def mark_inconclusive(self, reason: str) -> None:
         """Record that a step did not happen as intended, which makes the drill inconclusive."""
         self.ledger.doubts.append(reason)
 
-    def strike(self) -> None:
+    def mark_fault_start(self) -> None:
         """Set the start time of the fault. `inject` calls this again to exclude its preparation."""
         self.ledger.fault_at = time.monotonic()
 
@@ -125,7 +125,7 @@ class Stage:
             self._check_outage()
             time.sleep(min(left, _OUTAGE_CHECK_SECONDS))
 
-    def take_over(self) -> None:
+    def await_failover(self) -> None:
         """Wait until another node is the primary: the guard or Patroni promotes it; without them, haop does."""
         if self.promoter:
             hint = "haop guard status, then haop events" if self.guarded else "haop status, then haop logs"
@@ -136,7 +136,7 @@ class Stage:
             self.new_primary, self.salvaged_bytes = done.node, done.salvaged_bytes
         self.await_writes("the new primary to acknowledge writes", except_by=self.ledger.old_primary)
 
-    def promotion(self) -> Moment | None:
+    def promotion(self) -> ClusterEvent | None:
         """The first event in which another node answered as primary."""
         old, moments = self.ledger.old_primary, self.ledger.moments.copy()
         return next((each for each in moments if each.node != old and each.event.startswith(_AS_PRIMARY)), None)
@@ -148,18 +148,18 @@ class Stage:
         fences = (phase for phase in phases if (phase["event"], phase["node"]) == ("fenced", self.target))
         return any(phase["at"] >= self.ledger.fault_at for phase in fences)
 
-    def bring_up(self) -> None:
+    def restart_stopped_nodes(self) -> None:
         """Wait until the guard has restarted the stopped nodes; without a guard, converge as `haop up` does."""
         if self.guarded:
             self._wait_until(
-                lambda: self.observer.reaches(self.nodes) and self.all_stream(),
+                lambda: self.observer.reaches(self.nodes) and self.all_streaming(),
                 "every standby to stream",
                 hint="haop guard status",
             )
         else:
             self.cluster.engine.converge(self.cluster.services(), UNSEEN)
 
-    def all_stream(self) -> bool:
+    def all_streaming(self) -> bool:
         """Whether there is one primary, and every other node streams from it."""
         found = self.cluster.engine.observe()
         return found.primary is not None and all(map(found.streams, self.nodes.keys() - {found.primary.name}))
@@ -183,14 +183,14 @@ class Stage:
         try:
             standbys_unaffected = (
                 standbys_unaffected
-                and self.all_stream()
+                and self.all_streaming()
                 and not self.observer.any_unreachable(since=self.ledger.fault_at)
             )
             if self.new_primary and not self.guarded:
                 self.cluster.engine.rejoin(self.ledger.old_primary).run(UNSEEN, self.note)
                 self.cluster.engine.await_streaming(frozenset(self.nodes.keys() - {self.new_primary}), REJOIN_SECONDS)
             else:
-                self.bring_up()
+                self.restart_stopped_nodes()
         except HaopError as error:
             self.note(f"rejoin failed: {error.message}", self.target)
         else:
@@ -249,7 +249,7 @@ class Observer:
         if name in self._roles and self._roles[name] is not role:
             where = f" on timeline {timeline}" if timeline else ""  # a standby that does not stream yet has none
             event = _UNREACHABLE if role is None else f"answers as {role}{where}"
-            self._ledger.moments.append(Moment(time.monotonic(), event, name, Source.OBSERVER))
+            self._ledger.moments.append(ClusterEvent(time.monotonic(), event, name, Source.OBSERVER))
         self._roles[name] = role
         since, _ = self._primaries.pop(name, (time.monotonic(), probed_at))
         if role is not Role.PRIMARY:
@@ -257,7 +257,9 @@ class Observer:
         others = [*self._primaries.values()]
         self._primaries[name] = since, probed_at
         if any(since <= last and first <= probed_at for first, last in others):
-            self._ledger.moments.append(Moment(time.monotonic(), "two nodes answer as primary", name, Source.OBSERVER))
+            self._ledger.moments.append(
+                ClusterEvent(time.monotonic(), "two nodes answer as primary", name, Source.OBSERVER)
+            )
 
 
 class Network:
@@ -271,7 +273,7 @@ class Network:
         self.delay_seconds = 0.0  # of each packet
         self.drop_every = 0  # simulate the loss of every nth packet; 0: none
         self.silent = ""  # the node that no packet reaches or leaves
-        self.held_back = 0  # how many packets were delayed
+        self.delayed_packets = 0  # how many packets were delayed
         self._servers = servers
         self._opened: list[asyncio.Server] = []
         self._forwarded = 0
@@ -321,10 +323,10 @@ class Network:
             self._forwarded += 1
             lost = self.drop_every and self._forwarded % self.drop_every == 0
             if seconds := self.delay_seconds + (_RETRANSMIT_SECONDS if lost else 0):
-                self.held_back += 1
+                self.delayed_packets += 1
                 await asyncio.sleep(seconds)
             while self.silent == name:
-                self.held_back += 1
+                self.delayed_packets += 1
                 await asyncio.sleep(_RETRANSMIT_SECONDS / 4)
             writer.write(packet)
             await writer.drain()

@@ -78,7 +78,7 @@ def row(runs: Series) -> Row:
     """How often a drill passed, and the median and the worst of its figures."""
     if not runs.reports:
         return Row(runs.fault, "not run", ("",) * (len(HEADINGS) - 2))
-    passed = sum(report.verdict.word is Result.PASSED for report in runs.reports)
+    passed = sum(report.verdict.result is Result.PASSED for report in runs.reports)
     gaps = spread([_longest_gap(report) for report in runs.reports])
     writes, reads, redundancy = (_median_and_worst(runs.spread(figure)) for figure in FIGURES)
     cells = (f"{passed} of {runs.wanted}", writes, _median_and_worst(gaps), reads, redundancy, str(runs.lost))
@@ -183,7 +183,7 @@ def phases(report: Report) -> tuple[Phase, ...]:
 def advice(report: Report) -> Iterator[str]:
     """Recommended next steps for the operator."""
     measured, goals = report.measured, report.settings["objectives"]
-    if report.verdict.word is Result.INCONCLUSIVE:
+    if report.verdict.result is Result.INCONCLUSIVE:
         yield "Repeat the drill: something could not be measured. A busy machine is the most frequent reason."
     if measured.old_primary:
         yield "Find out why the old primary accepted writes: haop events. Its rows are in .haop/salvage."
@@ -202,9 +202,9 @@ def advice(report: Report) -> Iterator[str]:
         )
     if report.promoted_by == Promoter.DRILL:
         yield "Let the guard fail over, also at night: enabled = true under [guard] in haop.toml, then haop up."
-    if report.verdict.word is Result.MISSED:
+    if report.verdict.result is Result.MISSED:
         yield "Find the cause: the timeline here, haop events, haop logs --level warning. Then repeat the drill."
-    if report.verdict.word is Result.PASSED:
+    if report.verdict.result is Result.PASSED:
         yield "Repeat it regularly, and after each change of the cluster: haop drill suite."
 
 

@@ -306,7 +306,7 @@ def _close(client: _Client | None) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Occasion:
+class AuditDetails:
     """Audit details of a drill: operator, approver, ticket and reason."""
 
     operator: str = ""
@@ -319,7 +319,7 @@ class Occasion:
 class DrillOptions:
     """The options shared by all drills of one command."""
 
-    occasion: Occasion = field(default_factory=lambda: Occasion(operator=actor()))
+    occasion: AuditDetails = field(default_factory=lambda: AuditDetails(operator=actor()))
     load: Load = DEFAULT_LOAD
     route: str | None = None  # of the clients; None: the endpoint where there is one
     max_outage_seconds: float = 60.0  # without writes; then the cluster is repaired at once

@@ -127,7 +127,7 @@ def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     service, taken = BackupService.of(shared), take_backup(shared, full=True)
     service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
-    assert report.verdict.word is Result.PASSED, report.verdict
+    assert report.verdict.result is Result.PASSED, report.verdict
     assert report.measured.restoration.backup == taken
     assert report.measured.restoration.expected > 20
 
@@ -138,7 +138,7 @@ def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     assert f"backup {taken} is damaged" in service.read().health.untried
     home.with_suffix(".unusable").unlink()  # otherwise the drill picks another backup
     report = DrillRun(shared, find("restore"), Quiet()).run()
-    assert report.verdict.word is Result.MISSED, report
+    assert report.verdict.result is Result.MISSED, report
     assert re.search(rf"backup {taken} cannot be restored: \w+", report.verdict.reasons[0]), report.verdict
     shutil.rmtree(home)
     service.run("try")

@@ -58,4 +58,4 @@ REFUSED = {
 
 def obstacles(cluster):
     """The drills that this cluster refuses, with the reason."""
-    return {name: reason for name, drill in drills().items() if (reason := drill.obstacle(cluster))}
+    return {name: reason for name, drill in drills().items() if (reason := drill.unsupported_reason(cluster))}

@@ -66,7 +66,7 @@ def test_unrecovered_application_is_reported(folder: Path, monkeypatch: pytest.M
     monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # the application never recovers
     with with_application(folder / "shop", 'write_page = "/save"', live="/list", one_host=True) as shop:
         report = DrillRun(shop, find("kill"), Quiet()).run()
-        assert report.verdict.word is Result.PASSED, "the database is judged"
+        assert report.verdict.result is Result.PASSED, "the database is judged"
         seen = report.application
         assert seen
         assert seen.failed_writes > 0

@@ -61,7 +61,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
     support.await_health(shop)  # on a busy machine the guard may still wait for the synchronous standby
     before = support.primary_of(shop)
     report = DrillRun(shop, find(name), Quiet()).run()
-    assert report.verdict.word is Result.PASSED, report.verdict.reasons
+    assert report.verdict.result is Result.PASSED, report.verdict.reasons
     assert report.measured.lost == report.measured.unexpected == report.measured.old_primary == ()
     assert report.measured.doubts == ()
     if name in MOVES | STAYS:
@@ -85,7 +85,7 @@ def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
         write(cluster, 1, 10)
         take_backup(cluster)
         report = DrillRun(cluster, find(name), Quiet()).run()
-    assert report.verdict.word is Result.PASSED, report.verdict.reasons
+    assert report.verdict.result is Result.PASSED, report.verdict.reasons
     copy = report.measured.restoration
     assert (copy.expected > 0, copy.missing, copy.surplus, copy.damage) == (True, 0, 0, "")
 
@@ -126,7 +126,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
     support.await_health(shop)
     monkeypatch.setattr(processes, "signal_to", late)
     report = DrillRun(shop, find("guard-killed"), Quiet()).run()
-    assert report.verdict.word is Result.PASSED, report.verdict.reasons
+    assert report.verdict.result is Result.PASSED, report.verdict.reasons
     order = ["guard killed", "promoted"]
     assert [event.event for event in report.events if event.event in order] == order
 
@@ -146,7 +146,7 @@ def test_drills_pass_without_a_guard(folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         for name in ("power-cut", "standby", "out-of-memory", "kill"):
             report = DrillRun(cluster, find(name), Quiet()).run()
-            assert report.verdict.word is Result.PASSED, (name, report.verdict.reasons)
+            assert report.verdict.result is Result.PASSED, (name, report.verdict.reasons)
         assert status.observe(cluster).health is Health.HEALTHY
         with pytest.raises(Refused, match="no guard is running"):
             DrillRun(cluster, find("guard-killed"), Quiet()).run()

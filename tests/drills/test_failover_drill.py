@@ -128,7 +128,7 @@ def test_each_fault_loses_no_write_and_redundancy_is_restored(
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster, fault)
-        assert report.verdict.word is Result.PASSED, report.verdict.reasons
+        assert report.verdict.result is Result.PASSED, report.verdict.reasons
         assert (report.old_primary, report.new_primary) == ("db1", "db2")
         assert report.measured.lost == ()
         assert report.measured.old_primary == (), "a resumed old primary accepts no write"
@@ -146,7 +146,7 @@ def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repe
     before = support.primary_of(shared)
     fault = ("kill", "stop")[repetition % 2]
     report = drill(shared, fault)
-    assert report.verdict.word is Result.PASSED, report.verdict.reasons
+    assert report.verdict.result is Result.PASSED, report.verdict.reasons
     assert support.primary_of(shared) != before
     support.await_health(shared)
 
@@ -156,7 +156,7 @@ def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(made) as cluster:
         report = drill(cluster)
-        assert report.verdict.word is Result.PASSED, report.verdict.reasons
+        assert report.verdict.result is Result.PASSED, report.verdict.reasons
         found = cluster.engine.observe()
         assert len(found.standbys) == 2
         assert all(found.streams(node.name) for node in found.standbys)
@@ -189,7 +189,7 @@ def test_every_lost_acknowledged_write_is_reported(folder: Path, runtime: str) -
         missing = cut.missing()
         assert len(missing) > 50
         assert set(report.measured.lost) == missing
-        assert report.verdict.word is Result.MISSED
+        assert report.verdict.result is Result.MISSED
         assert report.document()["lost_writes"] == len(missing)
         assert support.streaming(cluster).last_decision("db1").startswith("rewind")
 
@@ -201,7 +201,7 @@ def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -
         report = cut.run()
         assert report.measured.lost == report.measured.unexpected == ()
         assert not cut.missing()
-        assert report.verdict.word is Result.PASSED, report.verdict.reasons
+        assert report.verdict.result is Result.PASSED, report.verdict.reasons
         assert report.document()["salvaged_bytes"] > 50 * 30
         assert [event for _, event, *_ in report.events].count("salvaged") == 1
         assert history.load(history.find(cluster.project, history.LAST)).salvaged_bytes == report.salvaged_bytes
@@ -226,7 +226,7 @@ def test_split_brain_of_unfenced_primary_is_detected(
         assert calls[0] == "db1"
         assert len(report.measured.old_primary) > 10
         assert set(report.measured.old_primary) <= set(report.measured.lost)
-        assert report.verdict.word is Result.MISSED
+        assert report.verdict.result is Result.MISSED
         assert any(event == "two nodes answer as primary" for _, event, *_ in report.events)
         ledger = ledger_file.load(cluster.project.state / "drills" / f"{report.id}.ledger.gz")
         lost = [

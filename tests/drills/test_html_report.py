@@ -13,7 +13,7 @@ import pytest
 from axe_core_python.selenium import Axe
 
 from haop.cli.output.console import OUT
-from haop.cli.output.drill import drawn
+from haop.cli.output.drill import render
 from haop.drills import export
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger
@@ -21,7 +21,7 @@ from haop.drills.measure import Result, Verdict, measure
 from haop.drills.page import run_page, suite_page
 from haop.drills.report import Event, Promoter, Report
 from haop.drills.series import Series, Suite
-from haop.drills.workload import Occasion
+from haop.drills.workload import AuditDetails
 from tests.browser import SIZES, chromium
 from tests.drills.test_history import LOSSY, report
 from tests.unit.test_measure import history, usual
@@ -51,7 +51,7 @@ def hostile() -> tuple[Report, Ledger]:
         verdict=Verdict(Result.MISSED, (HOSTILE,)),
         note=HOSTILE,
         cluster=HOSTILE,
-        occasion=Occasion(HOSTILE, HOSTILE, HOSTILE, HOSTILE),
+        occasion=AuditDetails(HOSTILE, HOSTILE, HOSTILE, HOSTILE),
     )
     settings = {**made.settings, "parameters": {HOSTILE: HOSTILE}, "nodes": [HOSTILE]}
     return replace(made, settings=settings, events=(*EVENTS, Event(1.0, HOSTILE, HOSTILE))), ledger
@@ -145,7 +145,7 @@ def test_hostile_text_is_sanitised_for_the_terminal() -> None:
     made, suite = hostile()[0], several(hostile()[0], report_with_ledger()[0])
     for results in (made, suite, suite.series[0]):
         with OUT.capture() as printed:
-            OUT.print(drawn(results))
+            OUT.print(render(results))
         assert "<script>" in printed.get(), "it is harmless here"
         assert not re.search(r"[\x00-\x09\x0b-\x1f\u202e]", printed.get())
         assert len(printed.get()) < 20_000

@@ -41,7 +41,7 @@ LAST = "before haop.project.intent.clear"
 # The drill, and where it is killed.
 POINTS = {
     "table_created": ("kill", f"before {_RUN}.warm_up"),
-    "fault_recorded": ("kill", "before haop.drills.stage.Stage.strike"),
+    "fault_recorded": ("kill", "before haop.drills.stage.Stage.mark_fault_start"),
     "primary_killed": ("kill", f"before {_RUN}.react"),
     "primary_paused": ("pause", f"before {_RUN}.react"),
     "primary_fenced": ("kill", "before haop.engines.streaming.members.Members.promote"),
@@ -59,7 +59,7 @@ class Shop:
 
     @property
     def drills(self) -> list[str]:
-        return [name for name, drill in drills().items() if not drill.obstacle(self.cluster)]
+        return [name for name, drill in drills().items() if not drill.unsupported_reason(self.cluster)]
 
     def command(self, *arguments):
         return ("-C", str(self.cluster.project.root), "drill", *arguments, "--yes")

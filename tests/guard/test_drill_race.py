@@ -13,11 +13,11 @@ class SlowKill(Kill):
     """Simulates a busy machine: the drill checks the fault only after the node is running again."""
 
     def inject(self, stage: Stage) -> None:
-        assert self.proof(stage) is None
+        assert self.evidence(stage) is None
         super().inject(stage)
-        wait_until(stage.all_stream, deadline=90, waiting_for="the old primary to follow")
+        wait_until(stage.all_streaming, deadline=90, waiting_for="the old primary to follow")
 
 
 def test_drill_is_conclusive_after_early_repair(shop: Cluster) -> None:
     verdict = DrillRun(shop, SlowKill(), Quiet()).run().verdict
-    assert verdict.word is not Result.INCONCLUSIVE, verdict
+    assert verdict.result is not Result.INCONCLUSIVE, verdict

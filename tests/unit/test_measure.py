@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from haop.drills import ledger as ledger_file
-from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Moment, Outcome, Page, Source, WriteTarget
+from haop.drills.ledger import PACE_SECONDS, ClusterEvent, Ledger, Log, Outcome, Page, Source, WriteTarget
 from haop.drills.measure import (
     ClientFigures,
     Measurement,
@@ -26,7 +26,10 @@ from haop.model.config.drills import Objectives
 
 ACK, REFUSED, UNKNOWN = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.INDETERMINATE
 FAULT, END = 10.0, 13.5
-PROVEN = [Moment(10.01, "is stopped", "db1", Source.RUNTIME), Moment(10.02, "stops answering", "db1", Source.OBSERVER)]
+PROVEN = [
+    ClusterEvent(10.01, "is stopped", "db1", Source.RUNTIME),
+    ClusterEvent(10.02, "stops answering", "db1", Source.OBSERVER),
+]
 STRICT = Objectives(write_recovery_seconds=2.0, read_recovery_seconds=0.5, lost_writes=0)
 
 
@@ -68,7 +71,7 @@ def history(*writers: Log, lost: Sequence[int] = (), extra: Sequence[int] = (), 
 
 def reason(ledger: Ledger, objectives: Objectives = STRICT) -> tuple[Result, str]:
     verdict = judge(measure(ledger), objectives)
-    return verdict.word, "; ".join(verdict.reasons)
+    return verdict.result, "; ".join(verdict.reasons)
 
 
 def test_a_usual_failover_passes() -> None:

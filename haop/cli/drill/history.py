@@ -44,7 +44,7 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from haop.drills.catalogue import drills
 
     cluster = open_cluster(ctx)
-    reasons = {name: drill.obstacle(cluster) for name, drill in drills().items()}
+    reasons = {name: drill.unsupported_reason(cluster) for name, drill in drills().items()}
     if as_json:
         listed = [
             {
@@ -211,7 +211,7 @@ def _row(report: "Report") -> dict[str, object]:
         "fault": report.fault,
         "old_primary": report.old_primary,
         "new_primary": report.new_primary,
-        "verdict": str(report.verdict.word),
+        "verdict": str(report.verdict.result),
         "write_recovery_seconds": report.measured.write_recovery_seconds,
         "application_write_recovery_seconds": application.write_recovery_seconds if application else None,
         "application_read_recovery_seconds": application.read_recovery_seconds if application else None,

@@ -83,7 +83,7 @@ class RunOptions:
         Raises:
             Refused: the SQL file or the duration cannot be used.
         """
-        from haop.drills.workload import DrillOptions, Load, Occasion
+        from haop.drills.workload import AuditDetails, DrillOptions, Load
         from haop.model.config.table import parse_duration
         from haop.project import actor
 
@@ -95,7 +95,7 @@ class RunOptions:
             raise Refused("--max-outage: expected at least 1s: a busy machine alone can take so long")
         script = _read_script(self.sql) if self.sql else ""
         return DrillOptions(
-            occasion=Occasion(actor(), self.approved_by, self.ticket, self.reason),
+            occasion=AuditDetails(actor(), self.approved_by, self.ticket, self.reason),
             load=Load(writers=self.clients, readers=self.readers, pace=1 / self.rate, script=script),
             route=self.route,
             max_outage_seconds=max_outage_seconds,
@@ -158,7 +158,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
     require_known(cluster.project.spec.objectives)
     preflight.require_permission(cluster, given=options.allow_production)
     cli_options.repair_if_interrupted(cluster, assume=options.yes)
-    unavailable = {drill.name: reason for drill in drills if (reason := drill.obstacle(cluster))}
+    unavailable = {drill.name: reason for drill in drills if (reason := drill.unsupported_reason(cluster))}
     if all_possible:
         drills = tuple(drill for drill in drills if drill.name not in unavailable)
     for name, reason in {} if all_possible else unavailable.items():
@@ -221,7 +221,7 @@ def _show(cluster: "Cluster", suite: "Suite", options: "RunOptions") -> "Result"
         if options.as_json:
             console.print_json(suite.subject.document())
         elif suite.reports:
-            console.OUT.print(drill_report.drawn(suite.subject))
+            console.OUT.print(drill_report.render(suite.subject))
     if page and not options.as_json:
         for file in options.output or ():
             console.OUT.print(f"written: {file}", style="dim", soft_wrap=True)

@@ -19,7 +19,7 @@ from haop.model.text import seconds, shortened, sparkline
 _STYLES = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONCLUSIVE: "bold yellow"}
 
 
-def drawn(results: Report | Series | Suite) -> RenderableType:
+def render(results: Report | Series | Suite) -> RenderableType:
     """One run, the runs of one drill, or several drills."""
     match results:
         case Report():
@@ -53,7 +53,7 @@ def series(runs: Series) -> RenderableType:
     for number, report in enumerate(runs.reports, 1):
         measured, primaries = report.measured, f"{report.old_primary} → {report.new_primary or 'none'}"
         figures = [seconds(getattr(measured, figure)) for figure in FIGURES]
-        table.add_row(str(number), Text(primaries), _styled(report.verdict.word), *figures, str(len(measured.lost)))
+        table.add_row(str(number), Text(primaries), _styled(report.verdict.result), *figures, str(len(measured.lost)))
     table.add_row(*([""] * 7))
     spreads = [runs.spread(figure) for figure in FIGURES]
     for name in ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max"):
@@ -112,7 +112,7 @@ def history(reports: Sequence[Report]) -> FittedTable:
             Text(report.id),
             f"{report.at.astimezone():%Y-%m-%d %H:%M:%S}",
             Text(f"{report.fault} {report.old_primary}"),
-            _styled(report.verdict.word),
+            _styled(report.verdict.result),
             seconds(measured.write_recovery_seconds),
             *([_pages_failed(report.application)] if pages else []),
             f"{len(measured.lost)} of {measured.acknowledged_writes:,}",
@@ -206,7 +206,7 @@ def _pages_failed(pages: Application | None) -> str:
 def _verdict(drill: Report) -> Text:
     settings = drill.settings
     line = Text.assemble(
-        (drill.verdict.word.upper(), _STYLES[drill.verdict.word]),
+        (drill.verdict.result.upper(), _STYLES[drill.verdict.result]),
         f"  {drill.fault}{'' if drill.new_primary else ':'} {summary.outcome(drill)}",
         f" · PostgreSQL {settings['postgres']}, {settings['engine']}, {settings['runtime']}, {settings['durability']}",
     )

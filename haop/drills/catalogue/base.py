@@ -21,7 +21,7 @@ class Drill(ABC):
     freezes: ClassVar[bool] = False  # whether all processes of the node are suspended, which the kernel may reveal
     predictable: ClassVar[bool] = True  # whether the failover time can be estimated from the configuration
     variant: ClassVar[bool] = False  # a variant of another drill, omitted from the quick suite
-    ends_all: ClassVar[bool] = False  # whether all nodes go down, so that reads fail too
+    stops_all_nodes: ClassVar[bool] = False  # whether all nodes go down, so that reads fail too
     moves_primary: ClassVar[bool] = False  # whether the drill performs a switchover
     on_standby: ClassVar[bool] = False  # whether it breaks a standby instead of the primary
     keeps_standbys: ClassVar[bool] = False  # whether every standby keeps streaming
@@ -36,7 +36,7 @@ class Drill(ABC):
         """The name of its runs in the audit trail and in report ids."""
         return f"failover {self.name}" if self.fails_over else self.name
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Why this cluster cannot run the drill; None if it can."""
         return None
 
@@ -44,7 +44,7 @@ class Drill(ABC):
     def inject(self, stage: Stage) -> None:
         """Inject the fault and return at once. Ctrl-C is deferred meanwhile: a partial fault could not be undone."""
 
-    def proof(self, stage: Stage) -> str | None:
+    def evidence(self, stage: Stage) -> str | None:
         """Evidence of the fault from the runtime or a server; None if there is none yet."""
         found = stage.cluster.runtime.state(stage.target)
         if found.problem is Problem.CUT_OFF:
@@ -56,7 +56,7 @@ class Drill(ABC):
     def react(self, stage: Stage) -> None:
         """Wait for the cluster's reaction, or perform the planned operation."""
         if self.fails_over:
-            stage.take_over()
+            stage.await_failover()
 
     def undo(self, stage: Stage) -> None:  # noqa: B027 - most need nothing
         """Undo lasting effects. If haop is killed, `haop up` must be able to undo them without this process."""

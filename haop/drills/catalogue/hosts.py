@@ -19,7 +19,7 @@ class HostDown(Drill):
     fails_over = True
     hangs = True
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Requires hosts that can fail independently."""
         if machines := cluster.runtime.machines:
             return machines.obstacle
@@ -43,7 +43,7 @@ class EtcdMember(Drill):
     keeps_standbys = True
     witnesses = (Source.RUNTIME,)
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Requires more than one etcd member."""
         if not (members := cluster.project.spec.voters):
             return "this cluster has no etcd"
@@ -56,7 +56,7 @@ class EtcdMember(Drill):
     def inject(self, stage: Stage) -> None:
         stage.machines.interrupt(self.members_to_kill(stage.cluster))
 
-    def proof(self, stage: Stage) -> str | None:
+    def evidence(self, stage: Stage) -> str | None:
         names = self.members_to_kill(stage.cluster)
         stopped = all(stage.cluster.runtime.state(name).state is State.STOPPED for name in names)
         return f"goes on without {' and '.join(names)}" if stopped else None
@@ -76,7 +76,7 @@ class EtcdMajority(EtcdMember):
     rehearses = "an outage of etcd"
     expects = "the primary stays primary, because all nodes still see it (failsafe mode); clients notice nothing"
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         return None if cluster.project.spec.hosts else "this cluster has no etcd"
 
     def members_to_kill(self, cluster: Cluster) -> tuple[str, ...]:

@@ -33,7 +33,7 @@ class Partition(Drill):
     hangs = True
     clients: ClassVar[bool] = True  # whether clients are cut off too
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Processes of one machine have no network between them."""
         if machines := cluster.runtime.machines:
             return machines.obstacle
@@ -76,7 +76,7 @@ class PartitionPeers(Partition):
     variant = True
     clients = False
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """On one machine the guard reaches the primary as the clients do, so no failover would happen."""
         if machines := cluster.runtime.machines:
             return machines.obstacle
@@ -109,8 +109,8 @@ class PartitionClients(Drill):
     def inject(self, stage: Stage) -> None:
         stage.network.silent = stage.target
 
-    def proof(self, stage: Stage) -> str | None:
-        return "is out of the clients' reach" if stage.network.held_back else None
+    def evidence(self, stage: Stage) -> str | None:
+        return "is out of the clients' reach" if stage.network.delayed_packets else None
 
     def react(self, stage: Stage) -> None:
         stage.hold(_CLIENTS_CUT_SECONDS)
@@ -133,8 +133,8 @@ class SlowNetwork(Drill):
     def inject(self, stage: Stage) -> None:
         stage.network.delay_seconds, stage.network.drop_every = 0.025, 50
 
-    def proof(self, stage: Stage) -> str | None:
-        return f"has {delayed} packets delayed" if (delayed := stage.network.held_back) else None
+    def evidence(self, stage: Stage) -> str | None:
+        return f"has {delayed} packets delayed" if (delayed := stage.network.delayed_packets) else None
 
     def react(self, stage: Stage) -> None:
         stage.hold(_SLOW_SECONDS)
@@ -153,9 +153,9 @@ class FlappingReplication(Drill):
     witnesses = (Source.SERVER,)
 
     def inject(self, stage: Stage) -> None:
-        """Nothing to do: `proof` and `react` terminate the WAL senders."""
+        """Nothing to do: `evidence` and `react` terminate the WAL senders."""
 
-    def proof(self, stage: Stage) -> str | None:
+    def evidence(self, stage: Stage) -> str | None:
         return f"had {ended} WAL senders ended" if (ended := self._terminate_senders(stage)) else None
 
     def react(self, stage: Stage) -> None:
@@ -178,7 +178,7 @@ class ConnectionStorm(Drill):
     reconnects = True
     witnesses = (Source.SERVER,)
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Each connection is an open file of this process."""
         needed = int(cluster.project.spec.parameters.get("max_connections", 100)) + _OTHER_FILES
         hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -190,9 +190,9 @@ class ConnectionStorm(Drill):
         hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
         self._exhaust(stage)
-        stage.strike()
+        stage.mark_fault_start()
 
-    def proof(self, stage: Stage) -> str | None:
+    def evidence(self, stage: Stage) -> str | None:
         """Ask the server for its free slots, through a reserved superuser connection."""
         self._exhaust(stage)  # slots that clients have freed meanwhile
         endpoint = stage.cluster.runtime.endpoint(stage.target)
@@ -208,7 +208,7 @@ class ConnectionStorm(Drill):
 
     def _exhaust(self, stage: Stage) -> None:
         endpoint = stage.cluster.runtime.endpoint(stage.target)
-        queries.exhaust_connections(endpoint, stage.cluster.accounts.application, stage.until_undone)
+        queries.exhaust_connections(endpoint, stage.cluster.accounts.application, stage.fault_resources)
 
 
 DRILLS = (

@@ -53,7 +53,7 @@ class Crash(Drill):
     rehearses = "a crash of PostgreSQL itself"
     expects = "one primary: the guard is quicker than Docker; without a guard, the old one is back after some seconds"
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Processes have no restart policy."""
         if cluster.deployment.in_containers:
             return None
@@ -65,7 +65,7 @@ class Crash(Drill):
 
     def react(self, stage: Stage) -> None:
         """Wait for recovery, by Docker's restart or by the guard's failover."""
-        stage.bring_up()
+        stage.restart_stopped_nodes()
 
 
 class Pause(Drill):
@@ -110,7 +110,7 @@ class PowerCut(Drill):
     does = "kills all nodes at once (SIGKILL), then starts them"
     rehearses = "a power cut or a crash of the machine that all nodes run on"
     expects = "one primary is back, the old one or a standby with all of its WAL; no acknowledged write is lost"
-    ends_all = True
+    stops_all_nodes = True
 
     def inject(self, stage: Stage) -> None:
         """Kill all nodes, the primary first."""
@@ -119,7 +119,7 @@ class PowerCut(Drill):
             stage.cluster.runtime.kill(name)
 
     def react(self, stage: Stage) -> None:
-        stage.bring_up()
+        stage.restart_stopped_nodes()
 
 
 class Standby(Drill):
@@ -139,7 +139,7 @@ class Standby(Drill):
     def react(self, stage: Stage) -> None:
         """Start the standby, or wait for the guard to: until then commits block if it is the only sync standby."""
         stage.hold(_STANDBY_DOWN_SECONDS)
-        stage.bring_up()
+        stage.restart_stopped_nodes()
 
 
 class StartedByHand(Drill):
@@ -157,7 +157,7 @@ class StartedByHand(Drill):
         """Start the old primary. If it is already fenced, it refuses to start as primary."""
         stage.cluster.runtime.start(stage.cluster.services()[stage.target])
         stage.note("started by hand", stage.target)
-        stage.bring_up()
+        stage.restart_stopped_nodes()
 
 
 class GuardKilled(Drill):
@@ -170,13 +170,13 @@ class GuardKilled(Drill):
     fails_over = True
     predictable = False
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
         return None if guarded else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
         """Kill the primary. The promotion would follow the fence within milliseconds, so the guard is made to wait."""
-        stage.until_undone.enter_context(guard_hold.hold_promotion(stage.cluster.project))
+        stage.fault_resources.enter_context(guard_hold.hold_promotion(stage.cluster.project))
         stage.cluster.runtime.kill(stage.target)
 
     def react(self, stage: Stage) -> None:
@@ -189,13 +189,13 @@ class GuardKilled(Drill):
         if guard:
             pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
-        stage.until_undone.close()  # the next guard does not wait
+        stage.fault_resources.close()  # the next guard does not wait
         if not guard or stage.promotion():  # a guard that an older haop has started does not wait
-            stage.doubt("the guard had already promoted a standby when it was killed")
+            stage.mark_inconclusive("the guard had already promoted a standby when it was killed")
         stage.hold(2)
         self.undo(stage)
         stage.note("guard started again", stage.target)
-        stage.take_over()
+        stage.await_failover()
 
     def undo(self, stage: Stage) -> None:
         """Ensure that a guard runs, so that the failover completes."""
@@ -213,7 +213,7 @@ class EndpointKilled(Drill):
     through_endpoint = True
     witnesses = (Source.RUNTIME,)
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         if _ENDPOINT not in cluster.project.spec.sidecars:
             return "this machine has no endpoint"
         guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
@@ -221,16 +221,16 @@ class EndpointKilled(Drill):
 
     def inject(self, stage: Stage) -> None:
         """Kill the endpoint, and hold the guard until the runtime has confirmed the kill."""
-        stage.until_undone.enter_context(guard_hold.hold(stage.cluster.project, "drill"))
-        stage.strike()
+        stage.fault_resources.enter_context(guard_hold.hold(stage.cluster.project, "drill"))
+        stage.mark_fault_start()
         stage.cluster.runtime.kill(_ENDPOINT)
 
-    def proof(self, stage: Stage) -> str | None:
+    def evidence(self, stage: Stage) -> str | None:
         """Check the state of the endpoint instead of a node."""
         return None if stage.cluster.runtime.state(_ENDPOINT).state is State.RUNNING else "has lost its endpoint"
 
     def react(self, stage: Stage) -> None:
-        stage.until_undone.close()
+        stage.fault_resources.close()
         stage.hold(0.1)  # let responses in flight arrive
         stage.await_writes("the guard to start the endpoint")
 

@@ -34,7 +34,7 @@ class Restore(Drill):
     keeps_standbys = True
     witnesses = ()
 
-    def obstacle(self, cluster: Cluster) -> str | None:
+    def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Without a backup there is nothing to restore."""
         try:
             choice.route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now())
