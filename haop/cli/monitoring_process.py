@@ -23,7 +23,7 @@ _RETRY_SECONDS = 30.0
 def main(folder: Path) -> None:
     logging.basicConfig(format="%(message)s")
     cluster = Cluster.of(project.load(folder))
-    for worker in (server.serve, notifications.notify, notifications.beat):
+    for worker in (server.serve, notifications.notify, notifications.send_heartbeats):
         threading.Thread(target=_run_forever, args=(worker, cluster), daemon=True).start()
     sys.stdin.buffer.read()
 

@@ -67,26 +67,26 @@ def judge(facts: Facts) -> Examination:
 
 
 @dataclass(frozen=True, slots=True)
-class Treated:
+class FixResult:
     """A fix and its outcome: "done", "declined", or why it failed."""
 
     fix: Fix
     outcome: str
 
 
-def treat(
-    project: Project, examination: Examination, *, may: Callable[[Fix], bool], tell: Callable[[Treated], None]
-) -> tuple[Examination, Sequence[Treated]]:
-    """Apply every fix that `may` allows; return the new examination and the fixes. A failure does not stop the rest."""
-    treated = []
+def apply_fixes(
+    project: Project, examination: Examination, *, confirm: Callable[[Fix], bool], report: Callable[[FixResult], None]
+) -> tuple[Examination, Sequence[FixResult]]:
+    """Apply the fixes that `confirm` allows, even if one fails; return the new examination and the results."""
+    results = []
     for fix in fixes.plan(project, examination.facts):
-        treated.append(Treated(fix, _outcome(project, fix, may)))
-        tell(treated[-1])
-    return (examine(project) if treated else examination), treated
+        results.append(FixResult(fix, _outcome(project, fix, confirm)))
+        report(results[-1])
+    return (examine(project) if results else examination), results
 
 
-def _outcome(project: Project, fix: Fix, may: Callable[[Fix], bool]) -> str:
-    if not may(fix):
+def _outcome(project: Project, fix: Fix, confirm: Callable[[Fix], bool]) -> str:
+    if not confirm(fix):
         return "declined"
     try:
         fixes.apply(project, fix)

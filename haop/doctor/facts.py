@@ -16,16 +16,16 @@ from haop.project import Secrets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StackSeen:
+class StackFacts:
     """The differences between `stack/` and `haop.toml`."""
 
     stale: tuple[str, ...] = ()  # files that differ, unedited
     edited: tuple[str, ...] = ()  # files that differ and were edited by hand
-    unprovided: bool = False  # files in `.haop` that the stack mounts are missing
+    mounts_missing: bool = False  # files in `.haop` that the stack mounts are missing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GitSeen:
+class GitFacts:
     """Secret files that git tracks, or does not ignore."""
 
     tracked: tuple[str, ...] = ()
@@ -33,7 +33,7 @@ class GitSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ProjectSeen:
+class ProjectFacts:
     """The project folder."""
 
     env_mode: int | None  # None: there is no `.env`
@@ -41,8 +41,8 @@ class ProjectSeen:
     writable: tuple[tuple[str, int], ...] = ()  # files that decide what runs, and their folders, writable by others
     links: tuple[tuple[str, str], ...] = ()  # symbolic links in the nodes' folders, with their targets
     leaks: tuple[str, ...] | Gap  # files meant to be committed that hold a password
-    stack: StackSeen | Gap
-    git: GitSeen | Gap
+    stack: StackFacts | Gap
+    git: GitFacts | Gap
     refusal: tuple[str, str] | Gap | None  # why `haop up` would refuse, and the hint
     salvage_bytes: int = 0
     log_bytes: Mapping[str, int] = field(default_factory=dict)  # of each local node, the size of its current log file
@@ -53,17 +53,17 @@ class Facts:
     """The cluster's specification, and everything that was observed."""
 
     spec: ClusterSpec
-    project: ProjectSeen
+    project: ProjectFacts
     secrets: Secrets | Gap
     machine: MachineSeen
     assessment: Assessment | Gap
     servers: Mapping[str, ServerSeen | Gap]  # each node
-    places: Mapping[str, PlaceSeen | Gap]  # each node
+    disks: Mapping[str, PlaceSeen | Gap]  # each node
     containers: Mapping[str, ContainerSeen | Gap]  # each service, on Compose
     stale_primaries: Mapping[str, bool | Gap]  # each stopped node: whether its data are a primary's
-    voters: Mapping[str, VoterSeen | Gap] = field(default_factory=dict)  # each host with a member of etcd
+    etcd_members: Mapping[str, VoterSeen | Gap] = field(default_factory=dict)  # each host with a member of etcd
     patroni: Mapping[str, Any] | Gap = field(default_factory=dict)  # Patroni's settings in etcd
-    outlooks: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
+    node_probes: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
     firewall: tuple[Rules, ...] = ()  # the nftables rules that the hosts need
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: its expiry
     pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler

@@ -93,7 +93,7 @@ def _gitignore(project: Project, facts: Facts) -> Iterator[Fix]:
 def _stack(project: Project, facts: Facts) -> Iterator[Fix]:
     """Nothing is rendered if a file was edited by hand."""
     stack = facts.project.stack
-    if isinstance(stack, Gap) or stack.edited or not (stack.stale or stack.unprovided):
+    if isinstance(stack, Gap) or stack.edited or not (stack.stale or stack.mounts_missing):
         return
     yield Fix("stack-stale", "haop render", lambda: _render(project))
 

@@ -44,8 +44,8 @@ def gather(project: Project) -> Facts:
         servers = _in_parallel(assessment.status.nodes, partial(_server, cluster))
         stale = {node.name: _has_primary_data(cluster, node) for node in assessment.status.nodes if _is_stopped(node)}
     secrets = cluster if isinstance(cluster, Gap) else cluster.secrets
-    places, containers = _examine_containers(project, cluster, assessment)
-    outlooks, expiries = gather_hosts.outlooks(cluster), _certificates(cluster)
+    node_disks, containers = _examine_containers(project, cluster, assessment)
+    node_probes, expiries = gather_hosts.node_probes(cluster), _certificates(cluster)
     return Facts(
         spec=project.spec,
         project=gather_project.examine(project, cluster, secrets, refusal=_refusal(cluster)),
@@ -53,12 +53,12 @@ def gather(project: Project) -> Facts:
         machine=_examine_machine(project, cluster),
         assessment=assessment,
         servers=servers,
-        places=_with_one_reason(places, servers),
+        disks=_with_one_reason(node_disks, servers),
         containers=containers,
         stale_primaries=stale,
-        voters=gather_hosts.voters(cluster),
+        etcd_members=gather_hosts.etcd_members(cluster),
         patroni=gather_hosts.patroni(cluster),
-        outlooks=_with_one_reason(outlooks, servers),
+        node_probes=_with_one_reason(node_probes, servers),
         firewall=gather_hosts.firewall_rules(cluster),
         certificates=_with_one_reason(expiries, servers),
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
@@ -191,8 +191,8 @@ def _examine_containers(
     hashes = {} if project.spec.hosts else _hashes(cluster)
     with ThreadPoolExecutor(max_workers=len(services), thread_name_prefix="doctor") as pool:
         results = dict(zip(services, pool.map(lambda s: _container(cluster, s, hashes), services), strict=True))
-        places = dict(zip(nodes, pool.map(lambda n: _disk(cluster, n, results[n]), nodes), strict=True))
-    return places, results
+        node_disks = dict(zip(nodes, pool.map(lambda n: _disk(cluster, n, results[n]), nodes), strict=True))
+    return node_disks, results
 
 
 def _is_examinable(cluster: Cluster, node: str) -> bool:

@@ -31,7 +31,7 @@ class Rules:
     script: str
 
 
-def voters(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
+def etcd_members(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
     """Each member of etcd, by its host; none without etcd."""
     if isinstance(cluster, Gap):
         return {"": cluster}
@@ -82,7 +82,7 @@ def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
     return nftables_rules(spec, admitted, ssh) if known else ()
 
 
-def outlooks(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
+def node_probes(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
     """Per node, from its container: the reachability of the other hosts' running services, and its image."""
     if isinstance(cluster, Gap):
         return {"": cluster}

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from haop.cluster import Cluster
-from haop.doctor.facts import GitSeen, ProjectSeen, StackSeen
+from haop.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model.diagnosis import Gap
@@ -28,13 +28,13 @@ _SERVER_FILES = ("local/*/", "local/*/secrets", "local/*/secrets/*")
 
 def examine(
     project: Project, cluster: Cluster | Gap, secrets: Secrets | Gap, *, refusal: tuple[str, str] | Gap | None
-) -> ProjectSeen:
+) -> ProjectFacts:
     """Examine everything that needs no server."""
     try:
         mode = (project.root / ENV).stat().st_mode & 0o777
     except OSError:
         mode = None
-    return ProjectSeen(
+    return ProjectFacts(
         env_mode=mode,
         exposed=(*_exposed(project, _PRIVATE), *_as_server_user(project, lambda: _exposed(project, _SERVER_FILES))),
         writable=tuple(_writable(project)),
@@ -118,19 +118,19 @@ def _leaks(project: Project, passwords: tuple[str, ...]) -> Iterator[str]:
             yield str(path.relative_to(project.root))
 
 
-def _stack(cluster: Cluster) -> StackSeen | Gap:
+def _stack(cluster: Cluster) -> StackFacts | Gap:
     """Compare stack/ without creating certificates or secrets."""
     project, is_mounted = cluster.project, cluster.project.spec.runtime == "compose"
     try:
         if is_mounted and not has_certificates(project):
-            return StackSeen(unprovided=True)
+            return StackFacts(mounts_missing=True)
         changes = render.compare(project, cluster.stack())
         edited = render.edited(project, changes)
         files = [project.state / "secrets" / s.name / p for s in cluster.services().values() for p in s.secrets]
     except (HaopError, OSError, UnicodeDecodeError) as problem:
         return Gap(f"stack/ cannot be compared: {problem}")
     missing = is_mounted and not all(path.exists() for path in files)
-    return StackSeen(stale=tuple(n for n in changes.diffs if n not in edited), edited=edited, unprovided=missing)
+    return StackFacts(stale=tuple(n for n in changes.diffs if n not in edited), edited=edited, mounts_missing=missing)
 
 
 def has_certificates(project: Project) -> bool:
@@ -138,15 +138,15 @@ def has_certificates(project: Project) -> bool:
     return all((project.tls / f"{name}.crt").exists() for name in ("ca", *(n.name for n in project.spec.nodes)))
 
 
-def _git(project: Project) -> GitSeen | Gap:
+def _git(project: Project) -> GitFacts | Gap:
     """Secret files that git tracks or does not ignore; none without a repository."""
     try:
         if not project.repository:
-            return GitSeen()
+            return GitFacts()
         state = next((p.name for p in sorted(project.state.glob("*")) if p.is_file()), "events.jsonl")
         files = ("--", ENV, f"{STATE}/{state}")
         tracked = _files(project.root, "--cached", *files)
-        return GitSeen(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
+        return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
     except (HaopError, OSError) as problem:
         return Gap(f"git does not answer: {problem}")
 

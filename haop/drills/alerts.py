@@ -280,7 +280,7 @@ def _measure(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> A
     name, alerts, begun = alert_drill.name, (alert_drill.alert, *alert_drill.also), SYSTEM_CLOCK.now()
     with (
         progress.step(f"{name}: {alert_drill.does}; wait for the message"),
-        prometheus.drilled(cluster, name, *alerts),
+        prometheus.marked_as_drill(cluster, name, *alerts),
         _fault_injected(cluster, alert_drill),
     ):
         notification = _await_notification(cluster, alert_drill.alert, "firing", begun, _deadline(cluster, alert_drill))
@@ -300,7 +300,10 @@ def _measure(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> A
     )
     if reason or alert_drill.lasts:
         return result
-    with progress.step(f"{name}: wait for the message that it is over"), prometheus.drilled(cluster, "over", *alerts):
+    with (
+        progress.step(f"{name}: wait for the message that it is over"),
+        prometheus.marked_as_drill(cluster, "over", *alerts),
+    ):
         resolved = _await_notification(cluster, alert_drill.alert, "resolved", ended, _RESOLVE_SECONDS)
     if not resolved:
         return replace(result, word=Result.MISSED, reason="no notification that the alert is resolved")
@@ -365,7 +368,7 @@ def _diagnose_no_notification(cluster: Cluster, alert_drill: AlertDrill) -> Aler
 def _scrape_problem(cluster: Cluster) -> str | None:
     """Why Prometheus has no metrics of haop; None if the scrape succeeds."""
     try:
-        targets_up = prometheus.ask(cluster, 'up{job="haop"} == 1')
+        targets_up = prometheus.query(cluster, 'up{job="haop"} == 1')
     except HaopError as error:
         return error.message
     if targets_up:

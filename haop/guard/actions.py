@@ -14,7 +14,7 @@ from haop.engines.base import QUIET_SECONDS, Keeper
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.guard.decide import FailOver
-from haop.guard.observations import Look, WalPosition
+from haop.guard.observations import Inspection, WalPosition
 from haop.guard.problems import Problems, describe_error, is_expected
 from haop.model.server import Role
 from haop.model.service import State
@@ -35,7 +35,7 @@ _LATE_START = timedelta(minutes=1)
 _LOST_WAL_SHOWN_SECONDS = 86400.0
 
 
-class Acts:
+class Actions:
     def __init__(self, cluster: Cluster, problems: Problems) -> None:
         self._cluster = cluster
         self._problems = problems
@@ -59,7 +59,7 @@ class Acts:
                 detail = f"no guard has watched for {elapsed(last, now)}"
                 self._record("guard late start", "done", None, detail, time.monotonic())
 
-    def look(self, name: str, *, silent: bool, primary: WalPosition | None) -> Look:
+    def inspect(self, name: str, *, silent: bool, primary: WalPosition | None) -> Inspection:
         """The runtime's state of a node; also the state of its files if the node runs but does not answer.
 
         Args:
@@ -70,7 +70,7 @@ class Acts:
         at, service = time.monotonic(), self._cluster.runtime.state(name)
         written = (primary.node, primary.timeline, primary.lsn) if primary else None
         files = self._keeper.examine(name, silent=silent and service.state is State.RUNNING, primary=written)
-        return Look(
+        return Inspection(
             name,
             at,
             service.state,
@@ -125,14 +125,14 @@ class Acts:
             self._attempt("record of the failover", partial(intent.clear, project))
         return done.node
 
-    def end_intruder(self, name: str, why: str) -> None:
+    def kill_intruder(self, name: str, why: str) -> None:
         """Kill the process or container that serves the data of a fenced node."""
         started_at = time.monotonic()
         runtime = self._cluster.runtime
         if runtime.data and (killed := runtime.data.enforce(name)):
             self._record("guard kill intruder", "done", name, f"{why}; killed {killed}", started_at)
 
-    def bring_back(self, name: str, why: str) -> None:
+    def repair(self, name: str, why: str) -> None:
         """Start a node, or start its rejoin; does not wait for it to stream."""
         started_at = time.monotonic()
         if action := self._keeper.bring_back(name):
@@ -149,7 +149,7 @@ class Acts:
         detail = self._keeper.settle_in(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
         self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
 
-    def tidy(self, primary: str) -> None:
+    def clean_up(self, primary: str) -> None:
         """Clean up after a promotion, including one whose guard was killed."""
         project, kept = self._cluster.project, self._keeper.tidy(primary)
         if (record := intent.read(project)) and record.action == _FAILOVER:

@@ -63,7 +63,7 @@ class FailOver:
 
 
 @dataclass(frozen=True, slots=True)
-class BringBack:
+class Repair:
     """Start a node: in its former role if there is no other primary, else as a standby."""
 
     what: ClassVar[str] = "repair"
@@ -72,7 +72,7 @@ class BringBack:
 
 
 @dataclass(frozen=True, slots=True)
-class Tidy:
+class CleanUp:
     """Clean up this primary after a promotion, and repoint standbys that follow another node."""
 
     what: ClassVar[str] = "tidy"
@@ -89,7 +89,7 @@ class Reinstate:
 
 
 @dataclass(frozen=True, slots=True)
-class EndIntruder:
+class KillIntruder:
     """Kill the process or container that serves the data of a fenced node."""
 
     what: ClassVar[str] = "kill intruder"
@@ -98,14 +98,14 @@ class EndIntruder:
     why: str
 
 
-Decision: TypeAlias = EndIntruder | FailOver | BringBack | Tidy | Reinstate
+Decision: TypeAlias = KillIntruder | FailOver | Repair | CleanUp | Reinstate
 
 
 def decide(view: View, now: float) -> Decision | None:
     """The next action, or None."""
     for node in view.nodes.values():
-        if node.look and node.look.intruder:
-            return EndIntruder(node.name, f"fenced, but {node.look.intruder} serves its data")
+        if node.inspection and node.inspection.intruder:
+            return KillIntruder(node.name, f"fenced, but {node.inspection.intruder} serves its data")
     if view.busy:
         return None
     primary = primary_of(view)
@@ -142,8 +142,8 @@ def failure(view: View, node: Node, now: float) -> str | None:
 
 def _exit_reason(node: Node) -> str:
     """The runtime's latest exit reason: an inspection may precede the exit event, and learn the reason after it."""
-    if node.look and node.look.exit_reason and (node.exit is None or node.look.at > node.exit.at):
-        return node.look.exit_reason
+    if node.inspection and node.inspection.exit_reason and (node.exit is None or node.inspection.at > node.exit.at):
+        return node.inspection.exit_reason
     return node.exit.how if node.exit else "not running"
 
 
@@ -166,8 +166,8 @@ def _with_primary(view: View, primary: Node, now: float) -> Decision | None:
         return _replace_primary(view, primary, why, now)
     if now - primary.answered > _ANSWERS_SECONDS:
         return None  # its answer is late: wait
-    if view.tidied != (primary.name, primary.timeline) and not _in_backoff(view.tidy_attempts, now):
-        return Tidy(primary.name, primary.timeline)
+    if view.cleaned_up != (primary.name, primary.timeline) and not _in_backoff(view.cleanup_attempts, now):
+        return CleanUp(primary.name, primary.timeline)
     return _restore_standbys(view, primary, now)
 
 
@@ -176,7 +176,7 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
     answering, streamed = candidates(view, primary, now)
     if streamed:
         return _failover(view, primary.name, why, now, candidate_verified=True)
-    exists = primary.look is None or primary.look.state is not State.ABSENT
+    exists = primary.inspection is None or primary.inspection.state is not State.ABSENT
     if primary.down and exists and not (answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS):
         return _repair(primary, f"{why}; no streaming standby to promote", now)
     if answering and (primary.down or now - primary.answered > UNKNOWN_SECONDS):
@@ -186,22 +186,26 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
 
 def _without_primary(view: View, now: float) -> Decision | None:
     """Decide when no unfenced node has answered as primary since this guard started."""
-    inspections = [node.look for node in view.nodes.values() if node.look]
+    inspections = [node.inspection for node in view.nodes.values() if node.inspection]
     possible_primaries = [
-        look.node for look in inspections if look.has_primary_data and not look.fenced and not look.rejoining
+        inspection.node
+        for inspection in inspections
+        if inspection.has_primary_data and not inspection.fenced and not inspection.rejoining
     ]
     if len(inspections) < len(view.nodes) or len(possible_primaries) > 1:
         return None  # some nodes are not inspected yet, or several have primary data and the newest is unknown
     if possible_primaries:
         return _start_primary(view, view.nodes[possible_primaries[0]], now)
-    return _complete_failover(view, [view.nodes[look.node] for look in inspections if look.fenced], now)
+    return _complete_failover(
+        view, [view.nodes[inspection.node] for inspection in inspections if inspection.fenced], now
+    )
 
 
 def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision | None:
     """The former primary is fenced: complete the failover that was begun; if that fails, reinstate the primary."""
     names = ", ".join(node.name for node in fenced)
     # A node that waits for a primary to follow is no reason to leave the former primary fenced.
-    dead = bool(fenced) and all(node.down or (node.look and node.look.rejoining) for node in fenced)
+    dead = bool(fenced) and all(node.down or (node.inspection and node.inspection.rejoining) for node in fenced)
     if fenced and candidates(view, None, now)[0]:
         failures = len(_recent(view.failures, now))
         if dead and failures % (_PROMOTION_ATTEMPTS + 1) == _PROMOTION_ATTEMPTS and not _in_backoff(view.failures, now):
@@ -233,7 +237,7 @@ def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
 def _restore_standbys(view: View, primary: Node, now: float) -> Decision | None:
     """Repair the first node that does not stream from the healthy primary."""
     for node in view.nodes.values():
-        if node is primary or (node.look and node.look.rejoining and not node.down):
+        if node is primary or (node.inspection and node.inspection.rejoining and not node.down):
             continue
         if node.down:
             if decision := _repair(node, _exit_reason(node), now):
@@ -249,26 +253,32 @@ def _restore_standbys(view: View, primary: Node, now: float) -> Decision | None:
 
 def _is_stuck(node: Node, primary: Node, now: float) -> bool:
     """Whether a running node refuses connections and waits for WAL that its upstream has lost or may not send."""
-    look, silent = node.look, now - node.answered
-    if look is None or look.at <= node.answered or silent <= _IDLE_SECONDS:
+    inspection, silent = node.inspection, now - node.answered
+    if inspection is None or inspection.at <= node.answered or silent <= _IDLE_SECONDS:
         return False
     wal_is_lost = node.lost_wal_since is not None and now - node.lost_wal_since > _STUCK_SECONDS
-    return wal_is_lost or look.follows not in {None, primary.name}
+    return wal_is_lost or inspection.follows not in {None, primary.name}
 
 
 def _why_stuck(node: Node) -> str:
-    look = node.look
-    if look and look.waits_for_lost_wal:
-        return f"refuses connections, and waits for WAL that {look.follows} has lost"
-    return f"refuses connections, and follows {look.follows if look else None}, which is not the primary"
+    inspection = node.inspection
+    if inspection and inspection.waits_for_lost_wal:
+        return f"refuses connections, and waits for WAL that {inspection.follows} has lost"
+    return f"refuses connections, and follows {inspection.follows if inspection else None}, which is not the primary"
 
 
-def _start_standby(view: View, now: float, other_than: Node | None = None) -> BringBack | None:
+def _start_standby(view: View, now: float, other_than: Node | None = None) -> Repair | None:
     """Start a stopped standby, to get a candidate for promotion."""
     for node in view.nodes.values():
-        if node is other_than or not node.down or not node.look or node.look.fenced or node.look.has_primary_data:
+        if (
+            node is other_than
+            or not node.down
+            or not node.inspection
+            or node.inspection.fenced
+            or node.inspection.has_primary_data
+        ):
             continue
-        if node.look.state is State.STOPPED and (decision := _repair(node, "no standby is running", now)):
+        if node.inspection.state is State.STOPPED and (decision := _repair(node, "no standby is running", now)):
             return decision
     return None
 
@@ -280,16 +290,16 @@ def _failover(view: View, old: str | None, why: str, now: float, *, candidate_ve
     return FailOver(old, why, candidate_verified)
 
 
-def _repair(node: Node, why: str, now: float) -> BringBack | None:
+def _repair(node: Node, why: str, now: float) -> Repair | None:
     """A repair, or None during the backoff or while the runtime may still restart the node itself."""
     if _in_backoff(node.attempts, now):
         return None
-    fenced = node.look is not None and node.look.fenced
+    fenced = node.inspection is not None and node.inspection.fenced
     if node.exit and not fenced and now - node.exit.at < _RESTART_SECONDS:
         return None
-    if node.look is None or (node.exit and node.look.at < node.exit.at):
+    if node.inspection is None or (node.exit and node.inspection.at < node.exit.at):
         return None
-    return BringBack(node.name, why)
+    return Repair(node.name, why)
 
 
 def _recent(attempts: tuple[float, ...], now: float) -> list[float]:

@@ -11,19 +11,19 @@ from functools import partial
 from haop.cluster import Cluster
 from haop.endpoint.feature import Supervision
 from haop.guard import process
-from haop.guard.actions import Acts
-from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide, primary_of
+from haop.guard.actions import Actions
+from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
 from haop.guard.observations import (
     STALL_SECONDS,
     Answer,
-    BringBackStarted,
+    CleanupDone,
+    CleanupStarted,
     FailedOver,
     Miss,
     Node,
     Observation,
+    RepairStarted,
     Tick,
-    TidyDone,
-    TidyStarted,
     View,
     WalPosition,
     apply,
@@ -59,7 +59,7 @@ class Guard:
         self._cluster = cluster
         self._lock = lock
         self._problems = Problems()
-        self._acts = Acts(cluster, self._problems)
+        self._actions = Actions(cluster, self._problems)
         self._endpoints = Supervision(cluster)
         self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
         self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
@@ -71,8 +71,8 @@ class Guard:
 
     def run(self, until: threading.Event) -> None:
         """Run until the event is set, another guard has taken over, or the project is gone."""
-        self._acts.prepare()
-        self._acts.report_late_start()
+        self._actions.prepare()
+        self._actions.report_late_start()
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
@@ -85,14 +85,14 @@ class Guard:
                     break
                 self._iterate()
             except Exception as error:  # noqa: BLE001 - the guard must survive any error
-                self._acts.report_problem("watch", error)
+                self._actions.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
 
     def _run_monitoring(self) -> None:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
-        environment = process.inherited()
+        environment = process.inherited_environment()
         for _ in programs.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
@@ -110,7 +110,7 @@ class Guard:
             if self._lock.keep():
                 return True
         except OSError as error:  # no other guard can take the lock either: watch, and do not act
-            self._acts.report_problem("lock", error)
+            self._actions.report_problem("lock", error)
             return True
         _LOG.info("another guard has taken over: this guard exits")
         return False
@@ -126,7 +126,7 @@ class Guard:
         self._write_status()
 
     def _apply_observations(self, seconds: float) -> None:
-        for observation in self._probes.news(seconds):
+        for observation in self._probes.drain(seconds):
             self._apply(observation)
 
     def _apply(self, observation: Observation) -> None:
@@ -140,10 +140,10 @@ class Guard:
         """Remember the primary's WAL position. The system identifier is read only if the position does not advance."""
         before = self._position
         same = before and before.system and (before.node, before.timeline) == (node, timeline)
-        system = before.system if before and same and flushed >= before.lsn else self._acts.system_identifier(node)
+        system = before.system if before and same and flushed >= before.lsn else self._actions.system_identifier(node)
         self._position = WalPosition(node, system, timeline, flushed)
         if why := self._position.lost_since(before):
-            self._acts.report_lost_wal(node, why)
+            self._actions.report_lost_wal(node, why)
 
     def _check_maintenance(self) -> None:
         project, before = self._cluster.project, self._drill
@@ -160,7 +160,7 @@ class Guard:
                 self._apply_observations(0.0)  # a busy Docker may have taken seconds: earlier answers would be too old
                 decision = self._decision()
         if decision:
-            node = decision.node if isinstance(decision, BringBack | EndIntruder) else None
+            node = decision.node if isinstance(decision, Repair | KillIntruder) else None
             self._attempt(decision.what, partial(self._execute, decision), node)
         elif not self._view.busy:
             self._maintain()
@@ -170,33 +170,33 @@ class Guard:
         try:
             decision = decide(self._view, time.monotonic())
         except AssertionError as error:
-            self._acts.report_problem("decide", error)
+            self._actions.report_problem("decide", error)
             return None
-        self._acts.clear_problem("decide")
+        self._actions.clear_problem("decide")
         return decision
 
     def _execute(self, decision: Decision) -> None:
         """Execute the decision, then inspect every node, even after an error."""
         primary = self._status[1] if self._status else None
-        self._acts.write_status(decision.what, primary, self._probes.runtime_problem, self._position)
+        self._actions.write_status(decision.what, primary, self._probes.runtime_problem, self._position)
         self._status = None
         try:
             match decision:
                 case FailOver():
                     self._fail_over(decision)
-                case BringBack(node, why):
-                    self._apply(BringBackStarted(node, started_at := time.monotonic()))
-                    self._acts.bring_back(node, why)
+                case Repair(node, why):
+                    self._apply(RepairStarted(node, started_at := time.monotonic()))
+                    self._actions.repair(node, why)
                     self._rejoining.setdefault(node, started_at)
-                case Tidy(primary, timeline):
-                    self._apply(TidyStarted(time.monotonic()))
-                    self._acts.tidy(primary)
-                    self._apply(TidyDone(primary, timeline))
-                case EndIntruder(node, why):
-                    self._acts.end_intruder(node, why)
+                case CleanUp(primary, timeline):
+                    self._apply(CleanupStarted(time.monotonic()))
+                    self._actions.clean_up(primary)
+                    self._apply(CleanupDone(primary, timeline))
+                case KillIntruder(node, why):
+                    self._actions.kill_intruder(node, why)
                 case Reinstate(why):
                     self._apply(FailedOver(time.monotonic(), None))
-                    self._acts.reinstate(why)
+                    self._actions.reinstate(why)
         finally:
             self._inspect_nodes(force=True)
 
@@ -211,7 +211,7 @@ class Guard:
             else lambda: decision.why
         )
         try:
-            promoted = self._acts.fail_over(decision, silent, reason)
+            promoted = self._actions.fail_over(decision, silent, reason)
         finally:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 
@@ -230,17 +230,17 @@ class Guard:
             self._probes.sync_state.get(primary.name, ""),
             self._probes.unconfirmed_seconds(primary.name),
         )
-        if self._acts.sync_check_is_due(state, unconfirmed, now):
+        if self._actions.sync_check_is_due(state, unconfirmed, now):
             silent = frozenset(node.name for node in self._view.nodes.values() if node.misses)
-            self._attempt("sync", partial(self._acts.update_sync_standbys, unconfirmed, silent, now))
+            self._attempt("sync", partial(self._actions.update_sync_standbys, unconfirmed, silent, now))
 
     def _restart_endpoint(self, name: str) -> None:
         if why := self._endpoints.why_dead(name):  # a command may have restarted it meanwhile
-            self._acts.restart(name, why)
+            self._actions.restart(name, why)
 
     def _finish_rejoin(self, name: str, seconds: float) -> None:
         self._rejoining.pop(name)
-        self._acts.finish_rejoin(name, seconds)
+        self._actions.finish_rejoin(name, seconds)
 
     def _attempt(self, what: str, action: Callable[[], None], node: str | None = None) -> None:
         """Run an action, unless a command is running. An error is reported, not raised."""
@@ -250,9 +250,9 @@ class Guard:
                     return
                 action()
         except Exception as error:  # noqa: BLE001 - see above
-            self._acts.report_problem(what, error, node)
+            self._actions.report_problem(what, error, node)
         else:
-            self._acts.clear_problem(what, node)
+            self._actions.clear_problem(what, node)
 
     def _inspect_nodes(self, *, force: bool = False) -> None:
         """Inspect nodes through the runtime: often if they do not answer, rarely if they do."""
@@ -264,19 +264,19 @@ class Guard:
             if force or self._inspection_is_due(node, time.monotonic()):
                 try:
                     silent = time.monotonic() - node.answered > _INSPECT_SECONDS
-                    self._apply(self._acts.look(node.name, silent=silent, primary=position))
+                    self._apply(self._actions.inspect(node.name, silent=silent, primary=position))
                 except Exception as error:  # noqa: BLE001 - the other nodes must still be inspected
-                    self._acts.report_problem("inspect", error, node.name)
+                    self._actions.report_problem("inspect", error, node.name)
                 else:
-                    self._acts.clear_problem("inspect", node.name)
+                    self._actions.clear_problem("inspect", node.name)
 
     def _inspection_is_due(self, node: Node, now: float) -> bool:
-        if node.look is None or (node.exit and node.look.at < node.exit.at):
+        if node.inspection is None or (node.exit and node.inspection.at < node.exit.at):
             return True
         if node.fenced:
-            return node.answered > node.look.at or now - node.look.at > _FENCED_SECONDS
-        healthy = now - node.answered < _INSPECT_SECONDS and node.look.state is State.RUNNING
-        return now - node.look.at > (_HEALTHY_INSPECT_SECONDS if healthy else _INSPECT_SECONDS)
+            return node.answered > node.inspection.at or now - node.inspection.at > _FENCED_SECONDS
+        healthy = now - node.answered < _INSPECT_SECONDS and node.inspection.state is State.RUNNING
+        return now - node.inspection.at > (_HEALTHY_INSPECT_SECONDS if healthy else _INSPECT_SECONDS)
 
     def _write_status(self) -> None:
         """Write the status file: at once after a change, else every few seconds."""
@@ -287,5 +287,5 @@ class Guard:
         self._status, self._status_at = status, now
         for node in self._view.nodes.values():
             if node is primary or now - node.streamed < _INSPECT_SECONDS:  # recovered, by itself or manually
-                self._acts.clear_problem(BringBack.what, node.name)
-        self._acts.write_status(*status, self._position)
+                self._actions.clear_problem(Repair.what, node.name)
+        self._actions.write_status(*status, self._position)

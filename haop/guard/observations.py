@@ -54,7 +54,7 @@ class Miss:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Inspection:
     """The state of a node according to the runtime, without a query to its server."""
 
     node: str
@@ -78,7 +78,7 @@ class Tick:
 
 
 @dataclass(frozen=True, slots=True)
-class BringBackStarted:
+class RepairStarted:
     """The guard has started to repair a node."""
 
     node: str
@@ -95,14 +95,14 @@ class FailedOver:
 
 
 @dataclass(frozen=True, slots=True)
-class TidyStarted:
+class CleanupStarted:
     """The guard has started to clean up after a promotion."""
 
     at: float
 
 
 @dataclass(frozen=True, slots=True)
-class TidyDone:
+class CleanupDone:
     """The cleanup after a promotion is complete on this primary."""
 
     node: str
@@ -110,7 +110,16 @@ class TidyDone:
 
 
 Observation: TypeAlias = (
-    Answer | ClientAccepted | Miss | Look | Exit | Tick | BringBackStarted | FailedOver | TidyStarted | TidyDone
+    Answer
+    | ClientAccepted
+    | Miss
+    | Inspection
+    | Exit
+    | Tick
+    | RepairStarted
+    | FailedOver
+    | CleanupStarted
+    | CleanupDone
 )
 
 
@@ -131,21 +140,29 @@ class Node:
     misses: tuple[Miss, ...] = ()  # since its last answer
     refusals: tuple[Miss, ...] = ()  # failed new connections since the last that succeeded
     exit: Exit | None = None  # since its last answer
-    look: Look | None = None
+    inspection: Inspection | None = None
     crashes: tuple[float, ...] = ()  # as primary
     attempts: tuple[float, ...] = ()  # repair attempts
 
     @property
     def fenced(self) -> bool:
         """Whether no node may follow it, whatever it answers."""
-        return bool(self.look and self.look.fenced and not self.look.rejoining)
+        return bool(self.inspection and self.inspection.fenced and not self.inspection.rejoining)
 
     @property
     def down(self) -> bool:
         """Whether the runtime reports that none of its processes is running."""
         if self.exit:
-            return self.look is None or self.look.at < self.exit.at or self.look.state in {State.STOPPED, State.ABSENT}
-        return bool(self.look and self.look.at > self.answered and self.look.state in {State.STOPPED, State.ABSENT})
+            return (
+                self.inspection is None
+                or self.inspection.at < self.exit.at
+                or self.inspection.state in {State.STOPPED, State.ABSENT}
+            )
+        return bool(
+            self.inspection
+            and self.inspection.at > self.answered
+            and self.inspection.state in {State.STOPPED, State.ABSENT}
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,8 +173,8 @@ class View:
     began: float
     failures: tuple[float, ...] = ()  # failed failovers since the last successful one
     candidate_verified: bool = False  # in the last failed failover; False if another guard began it
-    tidied: tuple[str, int] | None = None
-    tidy_attempts: tuple[float, ...] = ()  # since the last cleanup that succeeded
+    cleaned_up: tuple[str, int] | None = None
+    cleanup_attempts: tuple[float, ...] = ()  # since the last cleanup that succeeded
     busy: str | None = None  # why the guard may not act: a running command, a pause
     watched_since: float = field(default=-math.inf)  # silence before that is no evidence
 
@@ -237,7 +254,7 @@ def apply(view: View, observation: Observation) -> View:
             return _reset_evidence(view, at) if late > STALL_SECONDS else view
         case FailedOver():
             return _apply_failover(view, observation)
-        case TidyStarted() | TidyDone():
+        case CleanupStarted() | CleanupDone():
             return _apply_cleanup(view, observation)
         case Exit(name, _, _):
             pass
@@ -246,12 +263,12 @@ def apply(view: View, observation: Observation) -> View:
     if name not in view.nodes:
         return view
     node = view.nodes[name]
-    if isinstance(observation, Exit) and view.tidied and view.tidied[0] == name:
-        view = replace(view, tidied=None)  # it may recover without some of its WAL
+    if isinstance(observation, Exit) and view.cleaned_up and view.cleaned_up[0] == name:
+        view = replace(view, cleaned_up=None)  # it may recover without some of its WAL
     if (
         isinstance(observation, Exit) and observation.at < view.watched_since + _LATE_SECONDS
     ):  # it may have restarted since then
-        return replace(view, nodes={**view.nodes, name: replace(node, look=None)})
+        return replace(view, nodes={**view.nodes, name: replace(node, inspection=None)})
     nodes = {**view.nodes, name: _apply_to_node(node, observation)}
     return replace(view, nodes=_mark_streaming(nodes, observation.at) if isinstance(observation, Answer) else nodes)
 
@@ -271,22 +288,24 @@ def _mark_streaming(nodes: Mapping[str, Node], at: float) -> Mapping[str, Node]:
     return marked
 
 
-def _apply_cleanup(view: View, observation: TidyStarted | TidyDone) -> View:
-    if isinstance(observation, TidyStarted):
-        return replace(view, tidy_attempts=(*view.tidy_attempts, observation.at)[-_MAX_ENTRIES:])
-    return replace(view, tidied=(observation.node, observation.timeline), tidy_attempts=())
+def _apply_cleanup(view: View, observation: CleanupStarted | CleanupDone) -> View:
+    if isinstance(observation, CleanupStarted):
+        return replace(view, cleanup_attempts=(*view.cleanup_attempts, observation.at)[-_MAX_ENTRIES:])
+    return replace(view, cleaned_up=(observation.node, observation.timeline), cleanup_attempts=())
 
 
 def _reset_evidence(view: View, now: float) -> View:
     """Forget missed probes, exits and crashes: only what is observed from now on counts."""
-    nodes = {n: replace(it, misses=(), refusals=(), exit=None, look=None, crashes=()) for n, it in view.nodes.items()}
+    nodes = {
+        n: replace(it, misses=(), refusals=(), exit=None, inspection=None, crashes=()) for n, it in view.nodes.items()
+    }
     return replace(view, nodes=nodes, watched_since=now)
 
 
 def _apply_failover(view: View, observation: FailedOver) -> View:
     if not observation.promoted:  # clean up the partial failover, even if the primary stays the same
         failures = (*view.failures, observation.at)[-_MAX_ENTRIES:]
-        return replace(view, failures=failures, candidate_verified=observation.candidate_verified, tidied=None)
+        return replace(view, failures=failures, candidate_verified=observation.candidate_verified, cleaned_up=None)
     # Until the new primary answers, its answers from before the promotion no longer count.
     node, newest = view.nodes[observation.promoted], max(node.timeline for node in view.nodes.values())
     primary = replace(
@@ -304,7 +323,7 @@ def _apply_failover(view: View, observation: FailedOver) -> View:
     return replace(view, failures=(), candidate_verified=False, nodes=nodes)
 
 
-def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Look | Exit | BringBackStarted) -> Node:
+def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Inspection | Exit | RepairStarted) -> Node:
     match observation:
         case Answer():
             return _apply_answer(node, observation)
@@ -312,17 +331,17 @@ def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Loo
             return replace(node, refusals=())
         case Miss():
             return _apply_miss(node, observation)
-        case Look():
+        case Inspection():
             since = observation.at if node.lost_wal_since is None else node.lost_wal_since
             inspected = replace(
-                node, look=observation, lost_wal_since=since if observation.waits_for_lost_wal else None
+                node, inspection=observation, lost_wal_since=since if observation.waits_for_lost_wal else None
             )
             outdated = observation.fenced and observation.at > node.answered
             return replace(inspected, role=None, crashes=()) if outdated else inspected
         case Exit():
             old = observation.at + _OUTLIVES_SECONDS < node.answered
             return node if old else replace(node, exit=observation, crashes=_with_crash(node, observation.at))
-        case BringBackStarted():
+        case RepairStarted():
             return replace(node, attempts=(*node.attempts, observation.at)[-_MAX_ENTRIES:])
 
 

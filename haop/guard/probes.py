@@ -62,7 +62,7 @@ class Probes:
         self._standbys: set[str] = set()  # standbys that answered the last probe
         self._standby_changed: dict[str, threading.Event] = {}
 
-    def news(self, seconds: float) -> "Iterator[Observation]":
+    def drain(self, seconds: float) -> "Iterator[Observation]":
         """Yield the queued observations in order, after waiting up to `seconds` for one that wakes the guard."""
         self._wakeup.wait(seconds)
         self._wakeup.clear()
@@ -159,7 +159,7 @@ class Probes:
         with ProbeConnection(endpoint, login) as server:
             while not self._until.is_set():
                 try:
-                    result = server.ask(_PROBE_SECONDS)
+                    result = server.probe(_PROBE_SECONDS)
                 except Unanswered as error:
                     self._missed(name, error.kind, error.message)
                     quickly = (
@@ -295,7 +295,7 @@ class ProbeConnection:
             self._connection.close()
         self._connection, self._waiting = None, False
 
-    def ask(self, seconds: float) -> ProbeResult | None:
+    def probe(self, seconds: float) -> ProbeResult | None:
         """Send a probe, unless one is pending, and wait up to `seconds` for the result; None if it is still pending.
 
         Raises:

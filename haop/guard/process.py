@@ -241,7 +241,7 @@ def ensure(project: Project) -> GuardProcess | None:
         path.replace(path.with_suffix(".1"))
     path.touch(mode=0o600)
     before = path.stat().st_size
-    pid = spawn(argv(project), log=path, environment=inherited(), cwd=Path("/"))
+    pid = spawn(argv(project), log=path, environment=inherited_environment(), cwd=Path("/"))
     identity = pids.identity(pid)
 
     def started() -> GuardProcess | None:
@@ -295,7 +295,7 @@ def log(project: Project) -> Path:
     return project.state / "guard" / "log"
 
 
-def inherited() -> dict[str, str]:
+def inherited_environment() -> dict[str, str]:
     """The environment variables that a guard inherits. Values may be secret, such as a password in a proxy URL."""
     return {
         name: str(Path(value).absolute()) if value and name in _PATHS else value
@@ -313,7 +313,7 @@ def _lock(project: Project) -> Path:
 
 
 def _digest(project: Project) -> str:
-    programs = inherited().get("HAOP_PG_BINDIR", "")
+    programs = inherited_environment().get("HAOP_PG_BINDIR", "")
     parts = [
         repr((_code_fingerprint(), programs)).encode(),
         *((project.root / name).read_bytes() for name in (CONFIG, ENV)),

@@ -125,7 +125,7 @@ def uninstall(project: Project) -> Path | None:
 
 
 def _variables(project: Project) -> dict[str, str]:
-    variables = process.inherited()
+    variables = process.inherited_environment()
     if _is_system_unit() and privileges.owner(project.root):
         variables = {name: value for name, value in variables.items() if name not in _LOGIN_VARIABLES}
     printable = {name: value for name, value in variables.items() if f"{name}{value}".isprintable()}

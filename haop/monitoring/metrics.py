@@ -10,7 +10,7 @@ from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
 from haop.model.settings import ARCHIVE
 from haop.model.status import Reachable
-from haop.monitoring.snapshot import Snapshot, Vitals
+from haop.monitoring.snapshot import ServerStats, Snapshot
 
 # Labels and a value; without a value there is no series.
 Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]
@@ -43,7 +43,7 @@ def _servers(value: Callable[[Server], float | None]) -> Callable[[Snapshot], Sa
     return lambda snapshot: (({"node": node.name}, value(node.server)) for node in snapshot.status.reachable)
 
 
-def _vitals(value: Callable[[Vitals], float]) -> Callable[[Snapshot], Samples]:
+def _vitals(value: Callable[[ServerStats], float]) -> Callable[[Snapshot], Samples]:
     return lambda snapshot: (({"node": name}, value(vitals)) for name, vitals in snapshot.vitals.items())
 
 
@@ -92,20 +92,20 @@ def _failovers(snapshot: Snapshot) -> Samples:
 
 
 def _findings(snapshot: Snapshot) -> Samples:
-    for finding in snapshot.assessment.findings if snapshot.closer else ():
+    for finding in snapshot.assessment.findings if snapshot.slow else ():
         yield {"code": finding.code, "severity": str(finding.severity), "node": finding.node or ""}, 1
 
 
 def _disks(value: str) -> Callable[[Snapshot], Samples]:
     def samples(snapshot: Snapshot) -> Samples:
-        for name, disk in (snapshot.closer.disks if snapshot.closer else {}).items():
+        for name, disk in (snapshot.slow.disks if snapshot.slow else {}).items():
             yield {"node": name}, float(getattr(disk, value))
 
     return samples
 
 
 def _certificates(snapshot: Snapshot) -> Samples:
-    for name, end in (snapshot.closer.certificates if snapshot.closer else {}).items():
+    for name, end in (snapshot.slow.certificates if snapshot.slow else {}).items():
         yield {"server": name}, end.timestamp()
 
 
@@ -116,19 +116,19 @@ def _scheduled(snapshot: Snapshot) -> bool:
 
 def _backups(value: str) -> Callable[[Snapshot], Samples]:
     def samples(snapshot: Snapshot) -> Samples:
-        if snapshot.closer and snapshot.closer.backups:
-            found = getattr(snapshot.closer.backups, value)
+        if snapshot.slow and snapshot.slow.backups:
+            found = getattr(snapshot.slow.backups, value)
             yield {}, _seconds(found) if isinstance(found, datetime) else found
 
     return samples
 
 
 def _drill(key: str) -> Callable[[Snapshot], Samples]:
-    return _one(lambda snapshot: snapshot.closer.drill.get(key) if snapshot.closer else None)
+    return _one(lambda snapshot: snapshot.slow.drill.get(key) if snapshot.slow else None)
 
 
 def _pools(column: str) -> Callable[[Snapshot], Samples]:
-    return lambda snapshot: ((pool, float(pool[column])) for pool in (snapshot.closer.pools if snapshot.closer else ()))
+    return lambda snapshot: ((pool, float(pool[column])) for pool in (snapshot.slow.pools if snapshot.slow else ()))
 
 
 def _seconds(moment: datetime | None) -> float | None:
@@ -317,7 +317,7 @@ class Panel:
 
 
 # One tuple per dashboard row.
-LINES: tuple[tuple[Panel, ...], ...] = (
+ROWS: tuple[tuple[Panel, ...], ...] = (
     (
         Panel("Primaries", "haop_primaries", kind="stat", red_to=0, red_from=2),
         Panel("Standbys that stream", "sum(haop_standby_streaming)", kind="stat", red_to=0),
@@ -360,9 +360,9 @@ def dashboard() -> Mapping[str, Any]:
 
 def _panels() -> Iterator[Mapping[str, Any]]:
     top = 0
-    for line in LINES:
-        width, height = _WIDTH // len(line), 4 if line[0].kind == "stat" else 8
-        for index, panel in enumerate(line):
+    for row in ROWS:
+        width, height = _WIDTH // len(row), 4 if row[0].kind == "stat" else 8
+        for index, panel in enumerate(row):
             yield {
                 "title": panel.title,
                 "type": panel.kind,

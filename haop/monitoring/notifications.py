@@ -54,13 +54,13 @@ class NotifyType(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
+class Notification:
     title: str
     text: str
     notify_type: NotifyType
 
 
-def of_act(cluster: str, action: str, outcome: str, node: str | None, detail: str | None) -> Notice | None:
+def from_event(cluster: str, action: str, outcome: str, node: str | None, detail: str | None) -> Notification | None:
     """The notification for an audit event, or None."""
     if not (title := _TITLES.get((action, outcome))):
         return None
@@ -71,12 +71,12 @@ def of_act(cluster: str, action: str, outcome: str, node: str | None, detail: st
         if action == "guard repaired"
         else NotifyType.WARNING
     )
-    return Notice(f"{cluster}: {title.format(node=node or 'the primary')}", detail or "", notify_type)
+    return Notification(f"{cluster}: {title.format(node=node or 'the primary')}", detail or "", notify_type)
 
 
-def of_findings(
+def from_findings(
     cluster: str, notified: Mapping[str, str], persistent: Sequence[Finding]
-) -> Sequence[tuple[str, str | None, Notice]]:
+) -> Sequence[tuple[str, str | None, Notification]]:
     """The notifications for new and for resolved problems.
 
     Args:
@@ -89,12 +89,12 @@ def of_findings(
     """
     current = {f"{found.code} {found.node or ''}".strip(): found for found in _serious(persistent)}
     new = (
-        (key, found.message, Notice(f"{cluster}: {found.message}", found.hint or "", _notify_type(found)))
+        (key, found.message, Notification(f"{cluster}: {found.message}", found.hint or "", _notify_type(found)))
         for key, found in current.items()
         if key not in notified
     )
     resolved = (
-        (key, None, Notice(f"{cluster}: solved: {text}", "", NotifyType.SUCCESS))
+        (key, None, Notification(f"{cluster}: solved: {text}", "", NotifyType.SUCCESS))
         for key, text in notified.items()
         if key not in current
     )
@@ -122,7 +122,7 @@ def notify(cluster: Cluster) -> None:
                     recipient.send_findings(findings)
 
 
-def beat(cluster: Cluster) -> None:
+def send_heartbeats(cluster: Cluster) -> None:
     """Ping HEARTBEAT_URL once a minute, to show that this machine and its guard are alive."""
     while url := cluster.secrets.values.get(HEARTBEAT):
         try:
@@ -143,7 +143,7 @@ def addresses(values: Mapping[str, str]) -> Sequence[str]:
     return urls
 
 
-def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
+def send(number: int, url: str, notification: Notification) -> tuple[str, bool]:
     """Send to one URL. Returns a name for the URL that holds no secret, and whether the delivery succeeded.
 
     Raises:
@@ -152,7 +152,7 @@ def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
     name = f"{url.partition(':')[0]} (address {number})"
     if url.startswith(f"{_PROGRAM}/"):
         try:
-            programs.run((url.removeprefix(_PROGRAM), notice.title, notice.text), timeout=_PROGRAM_SECONDS)
+            programs.run((url.removeprefix(_PROGRAM), notification.title, notification.text), timeout=_PROGRAM_SECONDS)
         except CommandFailed:  # its output may contain a secret
             return name, False
         return name, True
@@ -165,7 +165,11 @@ def send(number: int, url: str, notice: Notice) -> tuple[str, bool]:
     if not (service := apprise.Apprise.instantiate(url)):
         return f"address {number}, which Apprise cannot read", False
     return name, bool(
-        service.notify(title=notice.title, body=notice.text or notice.title, notify_type=str(notice.notify_type))
+        service.notify(
+            title=notification.title,
+            body=notification.text or notification.title,
+            notify_type=str(notification.notify_type),
+        )
     )
 
 
@@ -195,8 +199,8 @@ class _Recipient:
         for event in self._cluster.project.events(self._until):
             if event.at <= self._until:
                 continue
-            notice = of_act(name, event.action, event.outcome, event.node, event.detail)
-            if notice and SYSTEM_CLOCK.now() - event.at < _STALE and not self._send(notice):
+            notification = from_event(name, event.action, event.outcome, event.node, event.detail)
+            if notification and SYSTEM_CLOCK.now() - event.at < _STALE and not self._send(notification):
                 return
             self._until = event.at
             self._save_state()
@@ -208,20 +212,20 @@ class _Recipient:
         if before is None:  # a change is known only at the second check
             return
         persistent = [each for key, each in found.items() if key in before]
-        for key, problem, notice in of_findings(self._cluster.project.spec.name, self._notified, persistent):
-            if not self._send(notice):
+        for key, problem, notification in from_findings(self._cluster.project.spec.name, self._notified, persistent):
+            if not self._send(notification):
                 return
             self._notified.pop(key, None)
             if problem:
                 self._notified[key] = problem
             self._save_state()
 
-    def _send(self, notice: Notice) -> bool:
+    def _send(self, notification: Notification) -> bool:
         """Whether the notification was delivered. After a failure the next attempt is delayed."""
         if time.monotonic() < self._retry_at:
             return False
         try:
-            name, delivered = send(*self._address, notice)
+            name, delivered = send(*self._address, notification)
         except HaopError as error:
             name, delivered = f"any address: {error.message}", False
         if not delivered:

@@ -13,7 +13,7 @@ from haop.monitoring.config import Monitoring
 TEST, GUARD_ABSENT = "test", "guard-absent"  # the alerts that `marked_as_drill` fires by itself
 
 
-def ask(cluster: Cluster, expression: str) -> Sequence[dict[str, Any]]:
+def query(cluster: Cluster, expression: str) -> Sequence[dict[str, Any]]:
     """The series of a PromQL expression, as the HTTP API returns them (Prometheus' manual, "Instant queries").
 
     Raises:
@@ -33,7 +33,7 @@ def firing(cluster: Cluster) -> frozenset[str]:
 
 
 @contextmanager
-def drilled(cluster: Cluster, drill: str, *alerts: str) -> Iterator[None]:
+def marked_as_drill(cluster: Cluster, drill: str, *alerts: str) -> Iterator[None]:
     """Mark these alerts as caused by a drill while the context is open; for five minutes if haop is killed.
 
     Raises:

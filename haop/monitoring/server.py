@@ -15,20 +15,20 @@ from prometheus_client.registry import Collector
 from haop.cluster import Cluster
 from haop.monitoring import metrics
 from haop.monitoring.config import SOCKET, Monitoring
-from haop.monitoring.snapshot import Watcher
+from haop.monitoring.snapshot import Sampler
 from haop.system import files
 
 _HOST = "127.0.0.1"
 
 
 class _Metrics(Collector):
-    def __init__(self, watcher: Watcher) -> None:
-        self._watcher = watcher
+    def __init__(self, sampler: Sampler) -> None:
+        self._sampler = sampler
         self._lock = threading.Lock()
 
     def collect(self) -> Iterator[Metric]:
         with self._lock:
-            snapshot = self._watcher.look()
+            snapshot = self._sampler.snapshot()
         for metric in metrics.METRICS:
             kind = CounterMetricFamily if metric.is_counter else GaugeMetricFamily
             family = kind(metric.name, metric.help, labels=metric.labels)
@@ -43,13 +43,13 @@ class _Metrics(Collector):
 
 def text(cluster: Cluster) -> str:
     """The current metrics in Prometheus' text format."""
-    registry, watcher = CollectorRegistry(auto_describe=False), Watcher(cluster)
+    registry, sampler = CollectorRegistry(auto_describe=False), Sampler(cluster)
     try:
-        watcher.refresh_slow_metrics()
-        registry.register(_Metrics(watcher))
+        sampler.refresh_slow_metrics()
+        registry.register(_Metrics(sampler))
         return generate_latest(registry).decode()
     finally:
-        watcher.close()
+        sampler.close()
 
 
 def serve(cluster: Cluster) -> None:
@@ -59,7 +59,7 @@ def serve(cluster: Cluster) -> None:
         OSError: the port is in use.
     """
     registry, spec = CollectorRegistry(auto_describe=False), cluster.project.spec
-    registry.register(_Metrics(Watcher(cluster)))
+    registry.register(_Metrics(Sampler(cluster)))
     with ExitStack() as opened:
         servers = list[_Server]()
         if spec.guard.metrics:

@@ -41,7 +41,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Vitals:
+class ServerStats:
     """Server statistics that only alerts need. Counters start at the last statistics reset."""
 
     connections: int
@@ -62,7 +62,7 @@ class _ServerConnection:
         self._login = login
         self._link: BoundedConnection | None = None
 
-    def fetch(self) -> tuple[Server, Vitals]:
+    def fetch(self) -> tuple[Server, ServerStats]:
         """The server's current state and statistics.
 
         Raises:
@@ -87,13 +87,13 @@ class _ServerConnection:
         self._link = None
 
 
-def _vitals(link: BoundedConnection, major: int) -> Vitals:
+def _vitals(link: BoundedConnection, major: int) -> ServerStats:
     with link.cursor(row_factory=dict_row) as cursor:
         row = cursor.execute(query("monitoring/vitals")).fetchone()
         checkpoints = cursor.execute(query(checkpoints_query(major))).fetchone()
     assert row
     assert checkpoints
-    return Vitals(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
+    return ServerStats(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,20 +114,20 @@ class Snapshot:
 
     spec: ClusterSpec
     status: ClusterStatus
-    vitals: Mapping[str, Vitals]  # of the nodes that answer
+    vitals: Mapping[str, ServerStats]  # of the nodes that answer
     paused: bool  # whether an operator has paused the guard
     failovers: Mapping[tuple[str, str], int]  # by initiator and outcome
     failed_over_at: datetime | None
     drilled_at: datetime | None
-    closer: SlowMetrics | None  # None before the first refresh, or if stale
+    slow: SlowMetrics | None  # None before the first refresh, or if stale
 
     @property
     def assessment(self) -> Assessment:
         """Like `haop status`; findings that are not about replication are at most a minute old."""
         findings = assess(self.spec, self.status)
-        if not self.closer:
+        if not self.slow:
             return Assessment(self.status, findings, health(self.status, findings), {})
-        cached = self.closer.assessment
+        cached = self.slow.assessment
         known = assess(self.spec, cached.status)
         findings += tuple(found for found in cached.findings if found not in known)
         return Assessment(self.status, findings, health(self.status, findings), cached.sidecars)
@@ -142,7 +142,7 @@ class _FailoverHistory:
     last: datetime | None = None
 
 
-class Watcher:
+class Sampler:
     """Takes snapshots of one cluster, for one scrape at a time."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -158,9 +158,9 @@ class Watcher:
         self._refreshed_at = time.monotonic()  # the last completed refresh
         self._refresh_lock = threading.Lock()
 
-    def look(self) -> Snapshot:
+    def snapshot(self) -> Snapshot:
         """Query all servers in parallel. The slow metrics are refreshed in the background, for the next scrape."""
-        vitals = dict[str, Vitals]()
+        vitals = dict[str, ServerStats]()
 
         def probe(name: str) -> NodeStatus:
             endpoint = self._cluster.runtime.endpoint(name)
@@ -191,14 +191,14 @@ class Watcher:
             failovers=self._history.failovers.copy(),
             failed_over_at=self._history.last,
             drilled_at=self._cluster.project.last_drill_at(),
-            closer=self._slow,
+            slow=self._slow,
         )
 
     def _service(self, name: str) -> ServiceState:
         """The state of a reachable node. Conditions that last until an operator acts come from the slow metrics."""
-        if not (closer := self._slow):
+        if not (slow := self._slow):
             return ServiceState(State.RUNNING)
-        cached = closer.assessment.status.node(name).service
+        cached = slow.assessment.status.node(name).service
         return ServiceState(
             State.RUNNING, image=cached.image, files_missing=cached.files_missing, intruder=cached.intruder
         )

@@ -17,10 +17,10 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard import process
-from haop.guard.actions import Acts
+from haop.guard.actions import Actions
 from haop.guard.decide import Decision, FailOver, decide
 from haop.guard.loop import Guard
-from haop.guard.observations import Answer, Look
+from haop.guard.observations import Answer, Inspection
 from haop.guard.probes import ProbeConnection, Probes, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
@@ -176,7 +176,7 @@ signal.signal(signal.SIGTERM, lambda *_: until.set())
 probes = Probes(None, until, Problems())  # nothing is seen
 print("waits", flush=True)
 while not until.is_set():
-    assert not list(probes.news(0.25))
+    assert not list(probes.drain(0.25))
 """
 
 
@@ -204,14 +204,14 @@ def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
 
     def slept() -> bool:
         begun = time.monotonic()
-        return [*probes.news(2.0)] != [] and time.monotonic() - begun >= 2.0
+        return [*probes.drain(2.0)] != [] and time.monotonic() - begun >= 2.0
 
     try:
         wait_until(slept, deadline=60, waiting_for="two seconds without news, in which both nodes answered")
         shop.runtime.kill(next(node.name for node in shop.project.spec.nodes if node.name != support.primary_of(shop)))
         begun = time.monotonic()
         wait_until(
-            lambda: any(not isinstance(seen, Answer) for seen in probes.news(60.0)), deadline=60, waiting_for="its end"
+            lambda: any(not isinstance(seen, Answer) for seen in probes.drain(60.0)), deadline=60, waiting_for="its end"
         )
         assert time.monotonic() - begun < 30
     finally:
@@ -221,16 +221,16 @@ def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
 
 def test_slow_runtime_does_not_block_rejoin(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The guard inspects a fenced node in every cycle; a slow inspection makes earlier probe results stale."""
-    look = Acts.look
+    inspection = Actions.inspect
 
-    def slowly(*given: Any, **named: Any) -> Look:
-        found = look(*given, **named)
+    def slowly(*given: Any, **named: Any) -> Inspection:
+        found = inspection(*given, **named)
         time.sleep(2.5)
         return found
 
     old = support.primary_of(shop)
     with guard_in_process(shop):
-        monkeypatch.setattr(Acts, "look", slowly)
+        monkeypatch.setattr(Actions, "inspect", slowly)
         shop.runtime.kill(old)
         await_primary(shop, but=old)
         await_healthy(shop)

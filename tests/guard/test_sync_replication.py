@@ -209,7 +209,7 @@ def test_sync_strict_never_degrades_to_async(runtime: str, haop: Haop) -> None:
 
 
 def flush_progress(server: ProbeConnection, before: FlushProgress | None, at: float) -> FlushProgress:
-    pulse = wait_until(lambda: server.ask(1.0), deadline=30, waiting_for="an answer")
+    pulse = wait_until(lambda: server.probe(1.0), deadline=30, waiting_for="an answer")
     assert pulse.flushed
     return advance(before, at, pulse.flushed, pulse.receivers)
 

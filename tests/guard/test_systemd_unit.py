@@ -19,8 +19,8 @@ from haop.cluster import Cluster
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import process
 from haop.guard import systemd as unit
-from haop.guard.actions import Acts
-from haop.guard.decide import BringBack, Decision
+from haop.guard.actions import Actions
+from haop.guard.decide import Decision, Repair
 from haop.guard.problems import Problems
 from tests import support
 from tests.conftest import Haop
@@ -188,6 +188,6 @@ def test_guard_stop_needs_no_confirmation(shop: Cluster, haop: Haop) -> None:
 def test_failed_action_is_audited_with_readable_name(shop: Cluster) -> None:
     for decision in get_args(Decision):
         assert re.fullmatch("[a-z ]+", decision.what), decision
-    Acts(shop, Problems()).report_problem(BringBack.what, HaopError("it does not start"), "db2")
+    Actions(shop, Problems()).report_problem(Repair.what, HaopError("it does not start"), "db2")
     last = list(shop.project.events())[-1]
     assert (last.action, last.outcome, last.node) == ("guard repair", "failed", "db2")

@@ -60,7 +60,7 @@ def await_scrape(cluster: Cluster) -> None:
 
     def has_scraped() -> bool:
         try:
-            return bool(prometheus.ask(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
+            return bool(prometheus.query(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
         except HaopError:  # Prometheus is starting
             return False
 

@@ -67,7 +67,7 @@ def test_failed_receiver_is_retried(shop: Cluster, receiver: Receiver) -> None:
     with Receiver(docker_bridge_address()).running() as late:
         late.broken = True
         change_notify_urls(shop, receiver.url, late.url)
-        with prometheus.drilled(shop, prometheus.TEST):
+        with prometheus.marked_as_drill(shop, prometheus.TEST):
             wait_until(lambda: late.refused, deadline=60, waiting_for="the first attempt")
             late.broken = False
             wait_until(late.titles, deadline=60, waiting_for="the second attempt")

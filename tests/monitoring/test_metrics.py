@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.guard import process as guarding
-from haop.monitoring.metrics import LINES, METRICS
+from haop.monitoring.metrics import METRICS, ROWS
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -103,7 +103,7 @@ def unavailable_metrics(shop: Cluster) -> set[str]:
 
 def assert_every_expression_has_a_series(shop: Cluster) -> None:
     """Query a real Prometheus for the expressions of the alerts, the dashboard and the documentation."""
-    wanted = {panel.expression for line in LINES for panel in line} | {metric.name for metric in METRICS}
+    wanted = {panel.expression for line in ROWS for panel in line} | {metric.name for metric in METRICS}
     wanted |= {name for rule in ALERTS.values() for name in re.findall(r"haop_\w+", rule["expr"])}
     # haop_finding exists only during a problem; haop_alert_test only with [monitoring], which the drill tests.
     wanted -= {"haop_finding", "haop_alert_test", *unavailable_metrics(shop)}

@@ -10,7 +10,7 @@ from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.finding import Finding, Severity
 from haop.monitoring import notifications
-from haop.monitoring.notifications import Notice, NotifyType, of_act, of_findings
+from haop.monitoring.notifications import Notification, NotifyType, from_event, from_findings
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -70,11 +70,11 @@ def test_heartbeat_works_without_notify_table_but_notify_test_is_refused(folder:
 
 @pytest.mark.quick
 def test_exec_receiver_gets_title_and_text(tmp_path: Path) -> None:
-    program, notice = tmp_path / "tell", Notice("shop: a title", "a $(text)", NotifyType.FAILURE)
-    assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", False)
+    program, notification = tmp_path / "tell", Notification("shop: a title", "a $(text)", NotifyType.FAILURE)
+    assert notifications.send(1, f"exec://{program}", notification) == ("exec (address 1)", False)
     program.write_text('#!/bin/sh\necho "$1|$2" >"$0.told"\n')
     program.chmod(0o700)
-    assert notifications.send(1, f"exec://{program}", notice) == ("exec (address 1)", True)
+    assert notifications.send(1, f"exec://{program}", notification) == ("exec (address 1)", True)
     assert program.with_suffix(".told").read_text() == "shop: a title|a $(text)\n"
 
 
@@ -83,15 +83,15 @@ def test_exec_receiver_gets_title_and_text(tmp_path: Path) -> None:
 def test_invalid_notify_url_is_not_logged(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     log = io.StringIO()
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
-    name, received = notifications.send(1, url, Notice("a title", "", NotifyType.FAILURE))
+    name, received = notifications.send(1, url, Notification("a title", "", NotifyType.FAILURE))
     assert not received
     assert "SECRET" not in name + log.getvalue()
 
 
 @pytest.mark.quick
 def test_failover_is_notified_but_up_is_not() -> None:
-    assert of_act("shop", "up", "done", None, None) is None
-    failover = of_act("shop", "guard failover", "done", "db2", "db1: its process ended")
+    assert from_event("shop", "up", "done", None, None) is None
+    failover = from_event("shop", "guard failover", "done", "db2", "db1: its process ended")
     assert failover
     assert (failover.title, failover.text, failover.notify_type) == (
         "shop: db2 is the primary now",
@@ -104,12 +104,12 @@ def test_failover_is_notified_but_up_is_not() -> None:
 def test_finding_is_notified_when_it_begins_and_ends() -> None:
     bad = Finding(code="backup-failed", severity=Severity.ERROR, node="backup", message="no space", hint="haop backup")
     small = Finding(code="drill-overdue", severity=Severity.INFO, message="a drill is overdue")
-    ((key, problem, notice),) = of_findings("shop", {}, [bad, small])
-    assert (key, problem, notice.title) == ("backup-failed backup", "no space", "shop: no space")
-    assert of_findings("shop", {key: "no space"}, [bad]) == ()
+    ((key, problem, notification),) = from_findings("shop", {}, [bad, small])
+    assert (key, problem, notification.title) == ("backup-failed backup", "no space", "shop: no space")
+    assert from_findings("shop", {key: "no space"}, [bad]) == ()
     slow = Finding(code="lagging", severity=Severity.WARNING, node="db2", message="db2 lags")
-    assert [notice.notify_type for *_, notice in of_findings("shop", {key: "no space"}, [bad, slow])] == [
+    assert [notification.notify_type for *_, notification in from_findings("shop", {key: "no space"}, [bad, slow])] == [
         NotifyType.WARNING
     ]
-    ((key, problem, notice),) = of_findings("shop", {key: "no space"}, [])
-    assert (key, problem, notice.title) == ("backup-failed backup", None, "shop: solved: no space")
+    ((key, problem, notification),) = from_findings("shop", {key: "no space"}, [])
+    assert (key, problem, notification.title) == ("backup-failed backup", None, "shop: solved: no space")

@@ -10,7 +10,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.monitoring import prometheus
-from haop.monitoring.metrics import LINES
+from haop.monitoring.metrics import ROWS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take_backup
@@ -48,12 +48,12 @@ def shop(receiver: Receiver) -> Iterator[Cluster]:
 
 
 def test_every_expression_has_a_series(shop: Cluster) -> None:
-    expressions = {panel.expression for line in LINES for panel in line} | {rule["expr"] for rule in ALERTS.values()}
+    expressions = {panel.expression for line in ROWS for panel in line} | {rule["expr"] for rule in ALERTS.values()}
     wanted = {name for expression in expressions for name in re.findall(r"haop_\w+", expression)} - UNKNOWN
     wanted |= {"pg_up == 1", "pg_stat_database_xact_commit"}
 
     def missing() -> set[str]:
-        return {expression for expression in wanted if not prometheus.ask(shop, expression)}
+        return {expression for expression in wanted if not prometheus.query(shop, expression)}
 
     with suppress(DeadlineExceeded):
         wait_until(lambda: not missing(), deadline=90, pause=5, waiting_for="a series for each expression")

@@ -16,7 +16,7 @@ from haop.engines import nodes
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.salvage import _layout, _source, salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.guard.actions import Acts
+from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
@@ -439,7 +439,7 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     with pytest.raises(
         NoPrimary, match=f"cannot make {old} primary again: {standby} may have been primary since"
     ) as refused:
-        Acts(shop, Problems()).reinstate("nobody is primary")
+        Actions(shop, Problems()).reinstate("nobody is primary")
     assert f"haop failover --to {old} --accept-loss" in (refused.value.hint or "")
     with pytest.raises(NoPrimary):
         failover.execute(shop, old, ignore_event)

@@ -16,7 +16,7 @@ from haop.cli.output import doctor
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.examination import REGISTRY, judge
-from haop.doctor.facts import Facts, GitSeen, ProjectSeen, StackSeen
+from haop.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
 from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec
@@ -147,16 +147,16 @@ def healthy_facts(runtime: str) -> Facts:
     services = [*spec.sidecars, "db1", "db2"] if runtime == "compose" else []
     return Facts(
         spec=spec,
-        project=ProjectSeen(env_mode=0o600, exposed=(), leaks=(), stack=StackSeen(), git=GitSeen(), refusal=None),
+        project=ProjectFacts(env_mode=0o600, exposed=(), leaks=(), stack=StackFacts(), git=GitFacts(), refusal=None),
         secrets=SECRETS,
         machine=MachineSeen(system="linux", memory_bytes=16 * GB, engine=28),
         assessment=Assessment(status, (), Health.HEALTHY, {}),
         servers={"db1": server, "db2": replace(server, in_recovery=True, slots=())},
-        places={"db1": place, "db2": place},
+        disks={"db1": place, "db2": place},
         containers=dict.fromkeys(services, container),
         stale_primaries={},
-        outlooks=dict.fromkeys(("db1", "db2"), outlook) if runtime == "hosts" else {},
-        voters=dict.fromkeys(("h1", "h2", "h3"), voter) if runtime == "hosts" else {},
+        node_probes=dict.fromkeys(("db1", "db2"), outlook) if runtime == "hosts" else {},
+        etcd_members=dict.fromkeys(("h1", "h2", "h3"), voter) if runtime == "hosts" else {},
         patroni=PATRONI if runtime == "hosts" else {},
     )
 
@@ -175,9 +175,9 @@ def certificate_expiry(server: str, days: int) -> Change:
 
 def voter(host: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
-        seen = facts.voters[host]
+        seen = facts.etcd_members[host]
         assert isinstance(seen, VoterSeen)
-        return replace(facts, voters={**facts.voters, host: replace(seen, **values)})
+        return replace(facts, etcd_members={**facts.etcd_members, host: replace(seen, **values)})
 
     return change
 
@@ -191,9 +191,9 @@ def watchdog(name: str, state: str) -> Change:
 
 def outlook(node: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
-        seen = facts.outlooks[node]
+        seen = facts.node_probes[node]
         assert isinstance(seen, OutlookSeen)
-        return replace(facts, outlooks={**facts.outlooks, node: replace(seen, **values)})
+        return replace(facts, node_probes={**facts.node_probes, node: replace(seen, **values)})
 
     return change
 
@@ -236,9 +236,9 @@ def container(name: str, **values: Any) -> Change:
 
 def place(name: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
-        seen = facts.places[name]
+        seen = facts.disks[name]
         assert isinstance(seen, PlaceSeen)
-        return replace(facts, places={**facts.places, name: replace(seen, **values)})
+        return replace(facts, disks={**facts.disks, name: replace(seen, **values)})
 
     return change
 
@@ -305,11 +305,17 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ),
     ("engine-lets-in", machine(engine=20), I, None, "Docker 20 lets machines"),
     ("password-committed", project(leaks=("haop.toml",)), E, None, "haop.toml holds a password"),
-    ("env-tracked", project(git=GitSeen(tracked=(".env",))), E, None, ".env is tracked"),
-    ("not-ignored", project(git=GitSeen(unignored=(".env",))), W, None, "does not ignore .env"),
-    ("stack-edited", project(stack=StackSeen(edited=("node.sh",))), W, None, "stack/node.sh was edited"),
-    ("stack-stale", project(stack=StackSeen(stale=("node.sh", "pg_hba.conf"))), W, None, "stack/node.sh, stack/pg_hba"),
-    ("stack-stale", project(stack=StackSeen(unprovided=True)), W, None, "are missing"),
+    ("env-tracked", project(git=GitFacts(tracked=(".env",))), E, None, ".env is tracked"),
+    ("not-ignored", project(git=GitFacts(unignored=(".env",))), W, None, "does not ignore .env"),
+    ("stack-edited", project(stack=StackFacts(edited=("node.sh",))), W, None, "stack/node.sh was edited"),
+    (
+        "stack-stale",
+        project(stack=StackFacts(stale=("node.sh", "pg_hba.conf"))),
+        W,
+        None,
+        "stack/node.sh, stack/pg_hba",
+    ),
+    ("stack-stale", project(stack=StackFacts(mounts_missing=True)), W, None, "are missing"),
     ("not-in-haop-toml", lambda f: replace(f, orphans=("db3",)), I, "db3", "db3 is not in haop.toml"),
     ("up-refused", project(refusal=("port 5432 is in use", "stop it")), E, None, "port 5432 is in use"),
     ("image-floating", spec(compose=ComposeSpec(image="postgres:latest")), W, None, "postgres:latest"),
@@ -512,7 +518,7 @@ def without_observations(facts: Facts) -> Facts:
         secrets=SECRETS,
         assessment=gap,
         servers=everywhere,
-        places=everywhere,
+        disks=everywhere,
         stale_primaries={},
         orphans=gap,
         certificates=everywhere,
@@ -571,8 +577,8 @@ def test_safe_fixes_are_planned_and_dropping_a_slot_needs_confirmation() -> None
         project(
             env_mode=0o644,
             exposed=((".haop/secrets", 0o755),),
-            stack=StackSeen(stale=("node.sh",)),
-            git=GitSeen(unignored=(".haop/rendered.json",)),
+            stack=StackFacts(stale=("node.sh",)),
+            git=GitFacts(unignored=(".haop/rendered.json",)),
         ),
         container("db2", running=False, fence="fenced"),
         status_finding("slot-missing"),
@@ -590,7 +596,7 @@ def test_safe_fixes_are_planned_and_dropping_a_slot_needs_confirmation() -> None
         ("slot-unknown", "drop slot db9 on db1"),
     ]
     assert [fix.code for fix in planned if fix.question] == ["slot-unknown"]
-    edited = project(stack=StackSeen(stale=("node.sh",), edited=("pg_hba.conf",)))(healthy_facts("local"))
+    edited = project(stack=StackFacts(stale=("node.sh",), edited=("pg_hba.conf",)))(healthy_facts("local"))
     assert fixes.plan(Project(Path("/nowhere"), edited.spec), edited) == (), "hand edits are never overwritten"
 
 

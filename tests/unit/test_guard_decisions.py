@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
-from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide
+from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide
 from haop.guard.observations import (
     Answer,
-    BringBackStarted,
+    CleanupDone,
     FailedOver,
-    Look,
+    Inspection,
     Miss,
     Observation,
+    RepairStarted,
     Tick,
-    TidyDone,
     View,
     apply,
 )
@@ -47,16 +47,16 @@ def missed(*at: float, kind: NoAnswer = NoAnswer.SILENT, new_client: bool = Fals
     return tuple(Miss("db1", each, kind, kind, new_client=new_client) for each in at)
 
 
-def running(name: str, at: float) -> Look:
-    return Look(name, at, State.RUNNING, fenced=False, has_primary_data=False)
+def running(name: str, at: float) -> Inspection:
+    return Inspection(name, at, State.RUNNING, fenced=False, has_primary_data=False)
 
 
-def stopped(name: str, at: float, *, has_primary_data: bool = False, fenced: bool = False) -> Look:
-    return Look(name, at, State.STOPPED, fenced, has_primary_data)
+def stopped(name: str, at: float, *, has_primary_data: bool = False, fenced: bool = False) -> Inspection:
+    return Inspection(name, at, State.STOPPED, fenced, has_primary_data)
 
 
-HEALTHY = (TidyDone("db1", 1), primary("db1", 100.0), standby("db2", 100.0))
-ALONE = (TidyDone("db1", 1), primary("db1", 100.0, receivers=""), standby("db2", 100.0, receiving=False))
+HEALTHY = (CleanupDone("db1", 1), primary("db1", 100.0), standby("db2", 100.0))
+ALONE = (CleanupDone("db1", 1), primary("db1", 100.0, receivers=""), standby("db2", 100.0, receiving=False))
 KILLED = Exit("db1", 100.2, "exit code 137")
 KILLED_AND_SEEN = (KILLED, stopped("db1", 100.3, has_primary_data=True))
 FENCED = stopped("db1", 100.0, has_primary_data=True, fenced=True)
@@ -77,10 +77,10 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
     row("the same, and it resumes and answers",
         (*HEALTHY, *missed(100.6, kind=NoAnswer.STOPPED), primary("db1", 100.7)), 100.8, None),
     row("primary killed, and no standby streamed: only its data are complete", (*ALONE, *KILLED_AND_SEEN), 101.3,
-        BringBack("db1", "exit code 137; no streaming standby to promote")),
+        Repair("db1", "exit code 137; no streaming standby to promote")),
     row("the same, but within a second, in which the runtime may restart it", (*ALONE, *KILLED_AND_SEEN), 101.1, None),
     row("the same, and it was restarted twice in vain: promote only what salvage completes",
-        (*ALONE, *KILLED_AND_SEEN, BringBackStarted("db1", 102.0), BringBackStarted("db1", 105.0),
+        (*ALONE, *KILLED_AND_SEEN, RepairStarted("db1", 102.0), RepairStarted("db1", 105.0),
          standby("db2", 110.0, receiving=False)),
         110.0, FailOver("db1", "exit code 137", candidate_verified=False)),
 
@@ -112,16 +112,16 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
     # The primary works, and a standby does not.
     row("standby killed",
         (*HEALTHY, Exit("db2", 100.2, "exit code 137"), stopped("db2", 100.3), primary("db1", 101.5)), 101.5,
-        BringBack("db2", "exit code 137")),
+        Repair("db2", "exit code 137")),
     row("standby does not stream for more than 5 s",
         (*HEALTHY, running("db2", 105.0), primary("db1", 106.0, receivers=""), standby("db2", 106.0, receiving=False)),
-        106.0, BringBack("db2", "not streaming for 6 s")),
+        106.0, Repair("db2", "not streaming for 6 s")),
     row("standby was just brought back: give it time",
-        (*HEALTHY, running("db2", 105.0), BringBackStarted("db2", 105.0), primary("db1", 106.0, receivers=""),
+        (*HEALTHY, running("db2", 105.0), RepairStarted("db2", 105.0), primary("db1", 106.0, receivers=""),
          standby("db2", 106.0, receiving=False)), 106.0, None),
     row("standby promoted: clean up after that",
         (*HEALTHY, KILLED, FailedOver(101.0, "db2"), primary("db2", 101.5, receivers="", timeline=2)), 101.5,
-        Tidy("db2", 2)),
+        CleanUp("db2", 2)),
 
     # There is no primary: a failover was begun, or the machine has just booted.
     row("primary fenced, no standby promoted", (FENCED, running("db2", 100.0), standby("db2", 100.1)), 100.1,
@@ -130,9 +130,9 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
         (FENCED, running("db2", 100.0), FailedOver(101.0, None), FailedOver(104.0, None), standby("db2", 110.0)), 110.0,
         Reinstate("db1 is fenced, and no standby could be promoted")),
     row("primary fenced, standby stopped", (FENCED, stopped("db2", 100.0)), 100.1,
-        BringBack("db2", "no standby is running")),
+        Repair("db2", "no standby is running")),
     row("both stopped", (stopped("db1", 100.0, has_primary_data=True), stopped("db2", 100.0)), 100.1,
-        BringBack("db1", "not running, and there is no primary")),
+        Repair("db1", "not running, and there is no primary")),
     row("both stopped, both with a primary's data: an operator has to say which is newer",
         (stopped("db1", 100.0, has_primary_data=True), stopped("db2", 100.0, has_primary_data=True)), 100.1, None),
 ])  # fmt: skip
@@ -150,7 +150,7 @@ def test_no_failover_during_maintenance(busy: str) -> None:
 def test_drill_kills_do_not_count_as_a_crash_loop() -> None:
     seen = view(*HEALTHY)
     for at in (110.0, 120.0, 130.0):
-        for each in (Exit("db1", at, "killed"), BringBackStarted("db1", at + 1), TidyDone("db1", 1)):
+        for each in (Exit("db1", at, "killed"), RepairStarted("db1", at + 1), CleanupDone("db1", 1)):
             seen = apply(seen, each)
         seen = apply(apply(seen, primary("db1", at + 2)), standby("db2", at + 2))
     assert isinstance(decide(seen, 132.1), FailOver), "three crashes within a minute"
@@ -161,19 +161,19 @@ def test_drill_kills_do_not_count_as_a_crash_loop() -> None:
 
 def test_fence_is_enforced_while_the_guard_is_paused() -> None:
     by_hand = view(replace(FENCED, intruder="process 4711")).with_pause("paused indefinitely", 100.3)
-    assert decide(by_hand, 100.3) == EndIntruder("db1", "fenced, but process 4711 serves its data")
+    assert decide(by_hand, 100.3) == KillIntruder("db1", "fenced, but process 4711 serves its data")
 
 
 def test_failed_failover_is_cleaned_up_even_with_the_same_primary() -> None:
     """Else its record stays open, and `haop status` says "interrupted" for ever."""
     answers = (Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1))
-    healthy = view(*answers, TidyDone("db1", 1))
-    assert not isinstance(decide(healthy, 10.1), Tidy)
-    assert decide(apply(healthy, FailedOver(10.0, None)), 10.1) == Tidy("db1", 1)
+    healthy = view(*answers, CleanupDone("db1", 1))
+    assert not isinstance(decide(healthy, 10.1), CleanUp)
+    assert decide(apply(healthy, FailedOver(10.0, None)), 10.1) == CleanUp("db1", 1)
 
 
 def test_restarted_primary_triggers_cleanup() -> None:
     """It may have recovered without some of its WAL, which its node script has kept."""
-    healthy = view(Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1), TidyDone("db1", 1))
+    healthy = view(Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1), CleanupDone("db1", 1))
     back = apply(apply(healthy, Exit("db1", 20.0, "it was killed")), Answer("db1", 25.0, Role.PRIMARY, 1))
-    assert decide(back, 25.1) == Tidy("db1", 1)
+    assert decide(back, 25.1) == CleanUp("db1", 1)

@@ -8,18 +8,18 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from haop.guard.decide import BringBack, Decision, EndIntruder, FailOver, Reinstate, Tidy, decide, primary_of
+from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
 from haop.guard.observations import (
     Answer,
-    BringBackStarted,
+    CleanupDone,
+    CleanupStarted,
     ClientAccepted,
     FailedOver,
-    Look,
+    Inspection,
     Miss,
     Observation,
+    RepairStarted,
     Tick,
-    TidyDone,
-    TidyStarted,
     View,
     apply,
 )
@@ -364,14 +364,14 @@ class World:
         starting = node.process in {"starting", "inconsistent"} and not node.hung and not node.blocked
         return Miss(node.name, self.now, NoAnswer.STARTING if starting else NoAnswer.SILENT, "late")
 
-    def look(self, name: str) -> Look:
+    def inspect(self, name: str) -> Inspection:
         """The runtime's state of the node, as the guard's inspection returns it."""
         node = self.nodes[name]
         state = State.RUNNING if node.runs else State.STOPPED if node.data else State.ABSENT
         follows = node.follows if node.process == "inconsistent" else None
         waits_for_lost_wal = follows is not None and self.waits_for_lost_wal(node)
         intruder = "somebody" if node.manual_start_at is not None else None
-        return Look(
+        return Inspection(
             name,
             self.now,
             state,
@@ -446,33 +446,35 @@ class Guard:
         """Like the real guard: inspect unreachable nodes often, and healthy ones seldom."""
         now = self.world.now
         for node in self.view.nodes.values():
-            stale = node.look is None or (node.exit is not None and node.look.at < node.exit.at)
-            healthy = now - node.answered < 1.0 and node.look is not None and node.look.state is State.RUNNING
-            old = node.look is not None and now - node.look.at > (30.0 if healthy else 1.0)
-            if node.look and node.fenced:
-                old = node.answered > node.look.at or now - node.look.at > 0.4
+            stale = node.inspection is None or (node.exit is not None and node.inspection.at < node.exit.at)
+            healthy = (
+                now - node.answered < 1.0 and node.inspection is not None and node.inspection.state is State.RUNNING
+            )
+            old = node.inspection is not None and now - node.inspection.at > (30.0 if healthy else 1.0)
+            if node.inspection and node.fenced:
+                old = node.answered > node.inspection.at or now - node.inspection.at > 0.4
             if everywhere or stale or old:
-                self.apply(self.world.look(node.name))
+                self.apply(self.world.inspect(node.name))
 
     def carry_out(self, decision: Decision) -> None:
         """Execute a decision step by step; a failure does not stop the guard."""
         world = self.world
         world.acts.append((world.now, decision))
-        assert not world.maintenance or isinstance(decision, EndIntruder), f"{decision} in maintenance"
+        assert not world.maintenance or isinstance(decision, KillIntruder), f"{decision} in maintenance"
         self.acting = True
         try:
             match decision:
-                case EndIntruder(name, _):
+                case KillIntruder(name, _):
                     self._end_intruder(world.nodes[name])
                 case FailOver():
                     self._fail_over(decision)
-                case BringBack(name, _):
-                    self.apply(BringBackStarted(name, world.now))
+                case Repair(name, _):
+                    self.apply(RepairStarted(name, world.now))
                     self._bring_back(world.nodes[name])
-                case Tidy(primary, timeline):
-                    self.apply(TidyStarted(world.now))
+                case CleanUp(primary, timeline):
+                    self.apply(CleanupStarted(world.now))
                     self._tidy()
-                    self.apply(TidyDone(primary, timeline))
+                    self.apply(CleanupDone(primary, timeline))
                 case Reinstate():
                     self.apply(FailedOver(world.now, None))
                     self._reinstate()
@@ -636,8 +638,8 @@ class Guard:
         self.world.start(node)
 
     def _tidy(self) -> None:
-        if tidied := primary_of(self.view):
-            self.world.last = tidied.name
+        if cleaned_up := primary_of(self.view):
+            self.world.last = cleaned_up.name
         self.step()
         for node in self._answering():
             primary = primary_of(self.view)

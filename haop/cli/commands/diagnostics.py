@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from haop.check.results import Checked
-    from haop.doctor.examination import Examination, Treated
+    from haop.doctor.examination import Examination, FixResult
     from haop.doctor.fixes import Fix
     from haop.model.config.spec import ClusterSpec
     from haop.project import Project
@@ -153,16 +153,16 @@ def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
         raise typer.Exit(code)
 
 
-def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[Examination, Sequence[Treated]]":
+def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[Examination, Sequence[FixResult]]":
     """Apply the safe fixes and print each; returns a new examination, and the fixes."""
     from haop.cli.output import doctor as doctor_report
     from haop.cli.output.console import ERR
-    from haop.doctor.examination import treat
+    from haop.doctor.examination import apply_fixes
 
-    def report(treated: "Treated") -> None:
+    def report(treated: "FixResult") -> None:
         ERR.print(doctor_report.fix_line(treated), soft_wrap=True)
 
-    return treat(project, before, may=_consent(assume=assume), tell=report)
+    return apply_fixes(project, before, confirm=_consent(assume=assume), report=report)
 
 
 def _consent(*, assume: bool) -> "Callable[[Fix], bool]":

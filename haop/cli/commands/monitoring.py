@@ -72,11 +72,11 @@ def test(ctx: typer.Context) -> None:
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import notifications
     from haop.monitoring.config import Monitoring
-    from haop.monitoring.notifications import Notice, NotifyType
+    from haop.monitoring.notifications import Notification, NotifyType
 
     project = load_project(ctx)
     name = project.spec.name
-    notice = Notice(
+    notification = Notification(
         f"{name}: a test",
         "This address works: it gets a message after a failover, and when there is a problem.",
         NotifyType.SUCCESS,
@@ -85,7 +85,7 @@ def test(ctx: typer.Context) -> None:
     if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
         hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"
         raise Refused("notifications are disabled: a failover would not be reported", hint=hint)
-    results = [notifications.send(number, url, notice) for number, url in enumerate(urls, start=1)]
+    results = [notifications.send(number, url, notification) for number, url in enumerate(urls, start=1)]
     for address, received in results:
         OUT.print(f"{'sent' if received else 'not sent'} to {address}", highlight=False, markup=False, soft_wrap=True)
     if not all(received for _, received in results):

@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from haop.cli.output.status import STYLES, findings_document
-from haop.doctor.examination import Examination, Treated
+from haop.doctor.examination import Examination, FixResult
 from haop.model.diagnosis import Diagnosis, Gap, Outcome
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
@@ -43,14 +43,14 @@ def firewall(examination: Examination) -> Iterator[str]:
         yield rules.script
 
 
-def fix_line(done: Treated) -> Text:
+def fix_line(done: FixResult) -> Text:
     """One line with a fix and its outcome."""
     style = {"done": "green", "declined": "yellow"}.get(done.outcome, "red")
     outcome = "skipped: needs --yes" if done.outcome == "declined" else done.outcome
     return Text.assemble("fix  ", done.fix.title, ": ", (outcome, style))
 
 
-def document(examination: Examination, done: Sequence[Treated]) -> dict[str, Any]:
+def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, Any]:
     """`haop doctor --json`: the findings of haop status, then every check with its outcome."""
     assessment = examination.facts.assessment
     return {

@@ -25,7 +25,7 @@ from haop.guard import process
 from haop.model.service import LogLine
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, size, sparkline
-from haop.monitoring.snapshot import Snapshot, Watcher
+from haop.monitoring.snapshot import Sampler, Snapshot
 from haop.operations.status import Assessment
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
@@ -116,7 +116,7 @@ class Screen:
         now, guard = SYSTEM_CLOCK.now(), process.running_guard(self._cluster.project)
         state = "paused" if snapshot.paused else "not running" if not guard else "waits" if hold_reason else "watches"
         parts = [f"guard {state}"] if self._cluster.deployment.has_guard else []
-        if snapshot.closer and (backups := snapshot.closer.backups):
+        if snapshot.slow and (backups := snapshot.slow.backups):
             parts.append(f"last backup {elapsed(backups.newest, now)} ago" if backups.newest else "no backup yet")
         parts.append(f"last drill {elapsed(snapshot.drilled_at, now)} ago" if snapshot.drilled_at else "never drilled")
         return Text(" · ".join(parts), "dim")
@@ -133,15 +133,15 @@ def watch(cluster: "Cluster") -> None:
     """
     if not OUT.is_terminal:
         raise Refused("--watch needs a terminal", hint="for programs: haop status --json, or haop metrics")
-    screen, watcher = Screen(cluster), Watcher(cluster)
+    screen, sampler = Screen(cluster), Sampler(cluster)
     try:
         with _keyboard() as read_keys, Live(console=OUT, auto_refresh=False, screen=True) as live:
             while True:
-                live.update(screen.draw(watcher.look()), refresh=True)
+                live.update(screen.draw(sampler.snapshot()), refresh=True)
                 if not all(map(screen.press, read_keys(_REFRESH_SECONDS))):
                     return
     finally:
-        watcher.close()
+        sampler.close()
 
 
 def _log_line(line: LogLine) -> Text:

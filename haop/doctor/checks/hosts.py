@@ -21,12 +21,12 @@ _UP = "haop up sets it again"
 )
 def etcd_slow(facts: Facts) -> Results:
     """Members whose disk is slower than etcd's own limit."""
-    for name, voter in facts.voters.items():
-        if isinstance(voter, Gap):
-            yield voter
-        elif voter.fsync_seconds > _SLOW_DISK_SECONDS:
+    for name, member in facts.etcd_members.items():
+        if isinstance(member, Gap):
+            yield member
+        elif member.fsync_seconds > _SLOW_DISK_SECONDS:
             yield warning(
-                f"etcd on {name} waits {1000 * voter.fsync_seconds:.0f} ms for each write to its disk",
+                f"etcd on {name} waits {1000 * member.fsync_seconds:.0f} ms for each write to its disk",
                 node=name,
                 hint='give it a faster disk, or set pace = "calm" in [patroni] of haop.toml',
             )
@@ -39,8 +39,8 @@ def etcd_slow(facts: Facts) -> Results:
 )
 def etcd_versions(facts: Facts) -> Results:
     """Members of etcd with different versions."""
-    yield from (voter for voter in facts.voters.values() if isinstance(voter, Gap))
-    versions = {name: voter.version for name, voter in facts.voters.items() if not isinstance(voter, Gap)}
+    yield from (member for member in facts.etcd_members.values() if isinstance(member, Gap))
+    versions = {name: member.version for name, member in facts.etcd_members.items() if not isinstance(member, Gap)}
     if len(set(versions.values())) > 1:
         names = ", ".join(f"{name} {version}" for name, version in versions.items())
         yield warning(f"etcd has different versions: {names}", hint="complete the upgrade: haop up --yes")
@@ -90,10 +90,10 @@ def host_latency(facts: Facts) -> Results:
     """Hosts whose round trips take longer than the pace in haop.toml allows for."""
     pace = facts.spec.hosts.pace
     limit = PACES[pace].round_trip
-    for node, outlook in facts.outlooks.items():
-        if isinstance(outlook, Gap):
-            yield outlook
-        elif (trip := max(outlook.trips.values(), default=0.0)) > limit:
+    for node, probe in facts.node_probes.items():
+        if isinstance(probe, Gap):
+            yield probe
+        elif (trip := max(probe.trips.values(), default=0.0)) > limit:
             calmer = 'set pace = "calm" in [patroni] of haop.toml, or ' if limit < PACES["calm"].round_trip else ""
             yield warning(
                 f'a round trip from {node} to another host takes {1000 * trip:.0f} ms; pace "{pace}" allows for '
@@ -110,13 +110,13 @@ def host_latency(facts: Facts) -> Results:
 )
 def host_port_closed(facts: Facts) -> Results:
     """Ports of running services that another host cannot connect to, except servers that do not listen yet."""
-    voters = {f"{VOTER}{name}" for name, voter in facts.voters.items() if isinstance(voter, VoterSeen)}
-    listening = voters | facts.reachable_servers.keys()
-    for node, outlook in facts.outlooks.items():
-        if isinstance(outlook, Gap):
-            yield outlook
+    members = {f"{VOTER}{name}" for name, member in facts.etcd_members.items() if isinstance(member, VoterSeen)}
+    listening = members | facts.reachable_servers.keys()
+    for node, probe in facts.node_probes.items():
+        if isinstance(probe, Gap):
+            yield probe
             continue
-        for target, why in outlook.closed.items():
+        for target, why in probe.closed.items():
             service, _, port = target.partition(":")
             if why != _REFUSED or service in listening:
                 yield error(
@@ -133,8 +133,8 @@ def host_port_closed(facts: Facts) -> Results:
 )
 def packages_differ(facts: Facts) -> Results:
     """Nodes whose image has other packages than that of the first one."""
-    yield from (outlook for outlook in facts.outlooks.values() if isinstance(outlook, Gap))
-    packages = {node: outlook.packages for node, outlook in facts.outlooks.items() if not isinstance(outlook, Gap)}
+    yield from (probe for probe in facts.node_probes.values() if isinstance(probe, Gap))
+    packages = {node: probe.packages for node, probe in facts.node_probes.items() if not isinstance(probe, Gap)}
     first, *others = packages or [""]
     for node in others:
         if names := sorted({name for name, _ in packages[first].items() ^ packages[node].items()}):
@@ -175,9 +175,9 @@ def watchdog_unusable(facts: Facts) -> Results:
     """Nodes without a usable device, and a primary that has not armed it."""
     if not (device := facts.spec.hosts.watchdog):
         return
-    for node, outlook in facts.outlooks.items():
-        if isinstance(outlook, Gap):
-            yield outlook
+    for node, probe in facts.node_probes.items():
+        if isinstance(probe, Gap):
+            yield probe
             continue
         problems = {
             "missing": (f"the container of {node} does not have {device}", "haop up --yes"),
@@ -187,7 +187,7 @@ def watchdog_unusable(facts: Facts) -> Results:
         if facts.primary and facts.primary.name == node:
             hint = "end the program that holds it, such as systemd with RuntimeWatchdogSec; then restart its container"
             problems["idle"] = (f"the primary {node} has not armed {device}", hint)
-        if problem := problems.get(outlook.watchdog):
+        if problem := problems.get(probe.watchdog):
             yield warning(problem[0], node=node, hint=problem[1])
 
 

@@ -45,13 +45,13 @@ def program_missing(facts: Facts) -> Results:
 def disk_short(facts: Facts) -> Results:
     """A disk that WAL can fill within its limits. Nodes on one disk share its space."""
     yield from facts.server_gaps
-    yield from (disk for disk in facts.places.values() if isinstance(disk, Gap))
+    yield from (disk for disk in facts.disks.values() if isinstance(disk, Gap))
     nodes: dict[str, list[str]] = defaultdict(list)
     for name in facts.reachable_servers:
-        if isinstance(disk := facts.places.get(name), PlaceSeen):
+        if isinstance(disk := facts.disks.get(name), PlaceSeen):
             nodes[disk.filesystem].append(name)
     for names in nodes.values():
-        free = min(disk.free_bytes for name in names if isinstance(disk := facts.places[name], PlaceSeen))
+        free = min(disk.free_bytes for name in names if isinstance(disk := facts.disks[name], PlaceSeen))
         growth = sum(_wal_growth(facts.reachable_servers[name]) for name in names)
         if free >= growth:
             continue
@@ -114,7 +114,7 @@ def clock_skew(facts: Facts) -> Results:
 )
 def data_mode(facts: Facts) -> Results:
     """A data directory that its server cannot use, or that others can read."""
-    for name, disk in facts.places.items():
+    for name, disk in facts.disks.items():
         if isinstance(disk, Gap):
             yield disk
         elif not disk.owned or disk.mode not in {0o700, 0o750}:

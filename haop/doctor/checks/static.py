@@ -120,7 +120,7 @@ def stack_stale(facts: Facts) -> Results:
     if facts.project.stack.stale:
         names = ", ".join(f"stack/{name}" for name in facts.project.stack.stale)
         yield warning(f"out of date with haop.toml: {names}", hint="haop render, or haop up")
-    if facts.project.stack.unprovided:
+    if facts.project.stack.mounts_missing:
         yield warning("files in .haop that the stack mounts are missing", hint="write them: haop render")
 
 
