@@ -25,7 +25,7 @@ import psycopg
 
 from benchmarks.timing import HAOP, ratio, show
 from haop.cluster import Cluster
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.operations.init import InitOptions, initialise
 from haop.postgres.connection import Login, open_connection
 from haop.system.progress import UNSEEN
@@ -92,7 +92,7 @@ def limit(cluster: Cluster, *, again: bool) -> float:
             time.sleep(0.001)
         seconds = time.perf_counter() - begun
     support.streaming(cluster).data.fence(old)
-    cluster.engine.rejoin(old).run(UNSEEN, ignored)
+    cluster.engine.rejoin(old).run(UNSEEN, ignore_event)
     return seconds
 
 

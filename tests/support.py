@@ -16,7 +16,7 @@ import pytest
 from psycopg.sql import Literal
 
 from haop.cluster import Cluster
-from haop.engines.base import Promotion, ignored
+from haop.engines.base import Promotion, ignore_event
 from haop.engines.streaming.engine import StreamingEngine
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import CommandFailed, DeadlineExceeded
@@ -392,7 +392,7 @@ def streaming(cluster: Cluster) -> StreamingEngine:
 
 def promote_without_salvage(cluster: Cluster) -> Promotion:
     """Fail over, and leave the WAL that only the dead primary has on its disk."""
-    return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(UNSEEN, ignored)
+    return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(UNSEEN, ignore_event)
 
 
 def primary_of(cluster: Cluster) -> str:

@@ -9,7 +9,7 @@ from haop.adoption import container, override
 from haop.adoption.container import Foreign, foreign
 from haop.adoption.record import OldContainer, OldServer, Record, Taken
 from haop.cluster import Cluster
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
@@ -104,7 +104,7 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
     if not status.primary or (status.primary.name != "db1" and not status.streams("db1")):
         status = up.up(cluster, progress).status
     if not status.primary or status.primary.name != "db1":
-        switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignored)
+        switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignore_event)
 
 
 def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:

@@ -60,7 +60,7 @@ def create(
         with reading as origin:
             recovery = origin.recovery(request)
             recovery.beside(node, progress, "separate", note_of_new_cluster(recovery))
-        restorable(cluster).begin_again(node, node)
+        restorable(cluster).activate_restored_data(node, node)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery

@@ -227,7 +227,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
             recovery.beside(node, progress, "primary", note_of_new_cluster(recovery))
         outcome.detail = recovery.choice.summary
         service.run("restored")
-        restorable(cluster).begin_again(node, node)
+        restorable(cluster).activate_restored_data(node, node)
     return recovery, origin
 
 

@@ -120,7 +120,7 @@ class Restoring:
                 require_hosts(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._begun = SYSTEM_CLOCK.now()
-                    self._old = restorable(cluster).begin_again(node, primary.name)
+                    self._old = restorable(cluster).activate_restored_data(node, primary.name)
                     self._placed = True
                 # The history file has the time at which the copy was ready, and the old data have served until now.
                 with suppress(HaopError):  # the disk may be full

@@ -25,7 +25,7 @@ def watch(cluster: Cluster) -> None:
     Raises:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.
     """
-    if cluster.engine.keeper is None:
+    if cluster.engine.guard_operations is None:
         raise Refused("no guard runs here: Patroni fails over by itself", hint="haop status")
     logging.basicConfig(format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     logging.getLogger("haop.guard").setLevel(logging.INFO)

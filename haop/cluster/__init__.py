@@ -123,7 +123,7 @@ class Cluster:
 
     def peer_addresses(self) -> Mapping[str, Endpoint]:
         """The address at which other nodes reach each node, and the source cluster of a move."""
-        return self.engine.places()
+        return self.engine.peer_endpoints()
 
     def may_be_primary(self, name: str) -> bool:
         """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
@@ -134,7 +134,7 @@ class Cluster:
     @property
     def guarded(self) -> bool:
         """Whether a guard should run: haop.toml enables the guard, and the engine does not promote by itself."""
-        return self.project.spec.guard.enabled and self.engine.keeper is not None
+        return self.project.spec.guard.enabled and self.engine.guard_operations is not None
 
     def require_node(self, name: str) -> str:
         """Return the name, if there is a node with that name.

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 
 from haop.cluster import Cluster
-from haop.engines.base import Note, Promotion, ignored
+from haop.engines.base import EventCallback, Promotion, ignore_event
 from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
@@ -35,9 +35,9 @@ class Feature:
         return ()
 
     def around_planned_stop(
-        self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool
-    ) -> AbstractContextManager[Note]:
-        """A context around a switchover or a restart of the primary. Yields a `Note` that also calls `note`.
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> AbstractContextManager[EventCallback]:
+        """A context around a switchover or a restart of the primary. Yields an `EventCallback` that also calls `note`.
 
         Args:
             cluster: the cluster.
@@ -61,8 +61,8 @@ def features() -> list[Feature]:
 
 @contextmanager
 def planned_stop(
-    cluster: Cluster, note: Note = ignored, *, force: bool = False, cancellable: bool = True
-) -> Iterator[Note]:
+    cluster: Cluster, note: EventCallback = ignore_event, *, force: bool = False, cancellable: bool = True
+) -> Iterator[EventCallback]:
     """All features' `around_planned_stop`, so that clients wait. The last feature gets each event first."""
     with ExitStack() as contexts:
         for feature in features():

@@ -105,7 +105,7 @@ def _render(project: Project) -> None:
 def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:
     if "etcd-full" in facts.finding_codes:
         title = "compact and defragment etcd, disarm its alarm"
-        yield Fix("etcd-full", title, lambda: client.make_room(client.members(project.spec), project.tls))
+        yield Fix("etcd-full", title, lambda: client.reclaim_space(client.members(project.spec), project.tls))
 
 
 def _cluster(project: Project, facts: Facts) -> Iterator[Fix]:

@@ -58,7 +58,7 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
     for node in cluster.project.spec.nodes:
         address = hosts_spec.host(cluster.project.spec.host_of(node.name)).address
         try:
-            answer = https.ask(Endpoint(address, https.port_of(node)), cluster.project.tls, "/config")
+            answer = https.request(Endpoint(address, https.port_of(node)), cluster.project.tls, "/config")
         except HaopError as problem:
             reasons.append(problem.message)
         else:

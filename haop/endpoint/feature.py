@@ -9,7 +9,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.endpoint import findings
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint
-from haop.engines.base import Note, Promotion
+from haop.engines.base import EventCallback, Promotion
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.service import State
@@ -63,7 +63,9 @@ class EndpointFeature(Feature):
             accept_older_timeline(cluster)
 
     @contextmanager
-    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool) -> Iterator[Note]:
+    def around_planned_stop(
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> Iterator[EventCallback]:
         """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
 
         def tell(event: str, node: str) -> None:

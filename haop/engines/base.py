@@ -23,7 +23,7 @@ QUIET_SECONDS = 1.5  # a standby that confirms no new WAL for this long counts a
 SETTLED_SECONDS = 5.0
 REJOIN_SECONDS = 300.0  # time for a node to replay, or to be rewound, before it streams
 # Called with each event ("fenced", "promoted", ...) and its node, as soon as it has happened.
-Note: TypeAlias = Callable[[str, str], None]
+EventCallback: TypeAlias = Callable[[str, str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +75,7 @@ class Salvage:
         return f"{salvaged}; {missing}" if self.bytes else missing
 
 
-def ignored(event: str, node: str) -> None:
+def ignore_event(event: str, node: str) -> None:
     """The default event callback."""
 
 
@@ -91,7 +91,7 @@ class Move(Protocol[Plan_co, Result_co]):
             NoPrimary: a required node does not answer.
         """
 
-    def run(self, progress: Progress, note: Note) -> Result_co:
+    def run(self, progress: Progress, note: EventCallback) -> Result_co:
         """Change the roles.
 
         Raises:
@@ -105,7 +105,7 @@ class Engine(Protocol):
     def services(self) -> Mapping[str, Service]:
         """One service for each node."""
 
-    def places(self) -> Mapping[str, Endpoint]:
+    def peer_endpoints(self) -> Mapping[str, Endpoint]:
         """The address at which peers reach each node, and the source cluster of a `haop move`."""
 
     def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
@@ -147,7 +147,7 @@ class Engine(Protocol):
             NoPrimary: no node may be the primary, or two are.
         """
 
-    def rearrangement(self) -> Move[Sequence[str], None] | None:
+    def plan_host_changes(self) -> Move[Sequence[str], None] | None:
         """The steps that changed hosts need before they get new files; the plan lists those that interrupt clients.
 
         None if the engine runs on one machine.
@@ -169,7 +169,7 @@ class Engine(Protocol):
         *,
         rolling: bool = False,
         outdated: Collection[str] = (),
-        note: Note = ignored,
+        note: EventCallback = ignore_event,
     ) -> None:
         """Restart these nodes, or all: in place, or one after the other with a switchover."""
 
@@ -196,7 +196,7 @@ class Engine(Protocol):
         """The role in which a node would start with its data, whether or not it is running; None: it has no data."""
 
     @property
-    def keeper(self) -> "Keeper | None":
+    def guard_operations(self) -> "GuardOperations | None":
         """The operations that the guard uses; None if the engine fails over by itself."""
 
     def save_discarded_wal(self) -> str:
@@ -214,7 +214,7 @@ class Engine(Protocol):
 class Restorable(Protocol):
     """An engine whose cluster can be restarted on restored data."""
 
-    def begin_again(self, node: str, primary: str) -> tuple[str, str] | None:
+    def activate_restored_data(self, node: str, primary: str) -> tuple[str, str] | None:
         """Stop all nodes, and arrange that the cluster next starts on the data directory that a restore has made.
 
         Args:
@@ -227,16 +227,16 @@ class Restorable(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Examined:
+class DiskState:
     """The state of a node according to its data directory, whether or not its server answers."""
 
     role: Role | None  # the role in which the node would start; None: it has no data
     rejoining: bool  # a clone or a rewind is in progress
-    follows: str | None = None  # the upstream of a running standby that does not answer
-    lacks: bool = False  # that upstream has lost WAL that the standby needs
+    upstream: str | None = None  # the upstream of a running standby that does not answer
+    needs_lost_wal: bool = False  # that upstream has lost WAL that the standby needs
 
 
-class Keeper(Protocol):
+class GuardOperations(Protocol):
     """The guard's operations on an engine without automatic failover. The guard decides when to call them."""
 
     def reserve(self) -> None:
@@ -246,10 +246,10 @@ class Keeper(Protocol):
             OSError: the disk is full.
         """
 
-    def stand_by(self, node: str, *, candidate: bool) -> None:
+    def keep_spare_session(self, node: str, *, candidate: bool) -> None:
         """Keep a spare session on a failover candidate; close the session if the node is not a candidate."""
 
-    def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
+    def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> DiskState:
         """Read the files of a node.
 
         Args:
@@ -258,19 +258,19 @@ class Keeper(Protocol):
             primary: the name, the timeline and the end of the WAL of the primary, if known.
         """
 
-    def fail_over(self, note: Note, *, silent: frozenset[str], certain: bool) -> "Promotion":
+    def fail_over(self, note: EventCallback, *, silent: frozenset[str], certain: bool) -> "Promotion":
         """Fence, salvage, promote. Unless `certain`, promote only a standby that has all WAL after the salvage."""
 
     def reinstate(self) -> tuple[str, ...]:
         """Reinstate the fenced primary, if there is certainly no other. Returns the nodes that were fenced."""
 
-    def bring_back(self, node: str) -> str | None:
+    def start_rejoin(self, node: str) -> str | None:
         """Start a node, or begin its rejoin. Returns what was started; None if nothing was necessary."""
 
-    def settle_in(self, node: str, since: datetime) -> str:
+    def finish_rejoin(self, node: str, since: datetime) -> str:
         """Drop the slots of a node that streams again. Returns how it became a standby."""
 
-    def tidy(self, primary: str) -> str:
+    def finish_promotion(self, primary: str) -> str:
         """Clean up after a promotion, and repoint the standbys. Returns which discarded WAL was kept."""
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
@@ -281,7 +281,7 @@ class Keeper(Protocol):
             unconfirmed_seconds: for each standby, how long it has not confirmed new WAL.
         """
 
-    def system(self, node: str) -> str:
+    def system_identifier(self, node: str) -> str:
         """The system identifier in the data of a node; "" if it cannot be read."""
 
 
@@ -315,7 +315,7 @@ class Promotion:
             return f"{self.node} is primary again; the writes of later primaries are lost"
         before = f"fenced {', '.join(self.fence)}; " if self.fence else ""
         before += f"gave up {', '.join(self.without)}; " if self.without else ""
-        return f"{before}promoted {self.node}" + "".join(f"; {each}" for each in self.told)
+        return f"{before}promoted {self.node}" + "".join(f"; {each}" for each in self.salvage_summaries)
 
     @property
     def complete(self) -> bool:
@@ -323,7 +323,7 @@ class Promotion:
         return not self.salvaged or any(each.complete for each in self.salvaged)
 
     @property
-    def told(self) -> tuple[str, ...]:
+    def salvage_summaries(self) -> tuple[str, ...]:
         """The summaries of the salvages; only of the complete ones, if there are any."""
         complete = tuple(each.summary for each in self.salvaged if each.complete)
         return complete or tuple(each.summary for each in self.salvaged)
@@ -356,7 +356,7 @@ class Replaceable(Protocol):
             Refused: the existing data cannot follow that cluster.
         """
 
-    def await_last(self, last: Lsn) -> None:
+    def await_final_record(self, last: Lsn) -> None:
         """Wait until every running node of the standby cluster has received the WAL record at `last`.
 
         Raises:
@@ -377,7 +377,7 @@ class Replaceable(Protocol):
             HaopError: the cluster cannot be sealed at the moment.
         """
 
-    def unsealable(self) -> str | None:
+    def unsealable_reason(self) -> str | None:
         """Why `seal` would fail at the moment; None if it would succeed."""
 
     def take_over(self, last: Lsn, progress: Progress) -> None:

@@ -37,7 +37,7 @@ class Nodes:
         self.sync = project.spec.durability is Durability.SYNC
         self.sessions = Sessions()
 
-    def places(self) -> Mapping[str, Endpoint]:
+    def peer_endpoints(self) -> Mapping[str, Endpoint]:
         """The address at which peers reach each node, and the source cluster of a `haop move`."""
         source = moved.source(self.project)
         own = {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}

@@ -53,7 +53,7 @@ def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
 def make_database(nodes: Nodes) -> None:
     """Create the application's database, its owner's rights, and the role with which haop reads its contents."""
     spec = nodes.spec
-    with link_to(nodes, primary_of(nodes)) as connection:
+    with connect_to_primary(nodes, primary_of(nodes)) as connection:
         connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
         changes = roles.ensure_database(connection, spec.database, spec.owner, nodes.secrets.monitor_user)
         roles.ensure_reader(connection, nodes.secrets.reader_password)
@@ -73,7 +73,7 @@ def primary_of(nodes: Nodes) -> str:
     return observed.primary.name
 
 
-def link_to(nodes: Nodes, primary: str) -> AbstractContextManager[BoundedConnection]:
+def connect_to_primary(nodes: Nodes, primary: str) -> AbstractContextManager[BoundedConnection]:
     """A connection to the primary, with a timeout of a minute."""
     return connected(nodes.runtime.endpoint(primary), nodes.accounts.admin, answer_seconds=60)
 
@@ -102,7 +102,7 @@ def restore_access(nodes: Nodes) -> bool:
     return False
 
 
-def previous(nodes: Nodes, node: Unreachable) -> str | None:
+def previous_password(nodes: Nodes, node: Unreachable) -> str | None:
     """The previous superuser password that a node accepts; None if it accepts none of the recorded ones."""
     for password in _known_passwords(nodes.project):
         with suppress(ConnectionFailed), connected(node.endpoint, replace(nodes.accounts.admin, password=password)):

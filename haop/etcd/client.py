@@ -26,10 +26,10 @@ _WORK_SECONDS = 300.0  # to compact or defragment a database of etcd's full quot
 _WRITE_SECONDS = 1.0  # for the journal: a command waits for the write, but does not depend on it
 
 
-class Condition(Enum):
+class Health(Enum):
     """The health of an etcd member."""
 
-    WELL = auto()
+    HEALTHY = auto()
     FULL = auto()  # it has quorum, but refuses writes (alarm NOSPACE)
     SILENT = auto()  # it does not answer, or has no quorum
 
@@ -45,7 +45,7 @@ def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
     return sorted(members, key=lambda member: member in _SILENT)
 
 
-def ask(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+def request(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
     """Send a request to the first member that answers and has quorum (etcd's documentation, "API reference").
 
     Args:
@@ -60,27 +60,27 @@ def ask(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping[str
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
     for member in silent_last(members):
         try:
-            answer = https.ask(member, tls, f"/v3/{path}", method="POST", document=document)
+            response = https.request(member, tls, f"/v3/{path}", method="POST", document=document)
         except ConnectionFailed as error:
             silent = error
             _SILENT.add(member)
             continue
         _SILENT.discard(member)
-        if answer.accepted and isinstance(answer.body, dict):
-            return answer.body
-        refused.append(ConnectionFailed(f"etcd on {member}: {answer.body}"))
+        if response.accepted and isinstance(response.body, dict):
+            return response.body
+        refused.append(ConnectionFailed(f"etcd on {member}: {response.body}"))
     raise refused[0] if refused else silent
 
 
 def read(members: Sequence[Endpoint], tls: Path, key: str) -> dict[str, Any] | None:
     """The JSON document with that key; None if there is none."""
-    found = ask(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")
+    found = request(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")
     return dict(json.loads(b64decode(found[0]["value"]))) if found else None
 
 
-def below(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
+def read_prefix(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
     """The values of all keys under a prefix that ends in a slash, indexed by the rest of the key."""
-    found = ask(members, tls, "kv/range", {"key": _base64(prefix), "range_end": _base64(f"{prefix[:-1]}0")})
+    found = request(members, tls, "kv/range", {"key": _base64(prefix), "range_end": _base64(f"{prefix[:-1]}0")})
     return {
         b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
         for each in found.get("kvs", ())
@@ -94,34 +94,36 @@ def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[st
 
 def put(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
     """Set the value of a key."""
-    ask(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text)})
+    request(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text)})
 
 
 def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
     """Delete that key, if there is one."""
-    ask(members, tls, "kv/deleterange", {"key": _base64(key)})
+    request(members, tls, "kv/deleterange", {"key": _base64(key)})
 
 
 def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int) -> None:
     """Create a key with a lease of `seconds`, unless the key exists."""
-    lease = ask(members, tls, "lease/grant", {"TTL": seconds})["ID"]
+    lease = request(members, tls, "lease/grant", {"TTL": seconds})["ID"]
     free = {"key": _base64(key), "target": "VERSION", "result": "EQUAL", "version": 0}
     write = {"request_put": {"key": _base64(key), "value": _base64(text), "lease": lease}}
-    ask(members, tls, "kv/txn", {"compare": [free], "success": [write]})
+    request(members, tls, "kv/txn", {"compare": [free], "success": [write]})
 
 
 def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
     """Delete a key if its holder has exited and the key has not changed since. Returns whether the key is gone."""
-    if not (found := ask(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")):
+    if not (found := request(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")):
         return True
     if not has_ended(b64decode(found[0]["value"]).decode()):
         return False
     same = {"key": _base64(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
     delete = {"request_delete_range": {"key": _base64(key)}}
-    return bool(ask(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
+    return bool(request(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
 
 
-def add(members: Sequence[Endpoint], tls: Path, folder: str, documents: Mapping[str, Any], oldest: str) -> None:
+def append_journal(
+    members: Sequence[Endpoint], tls: Path, folder: str, documents: Mapping[str, Any], oldest: str
+) -> None:
     """Write journal entries by name under `folder`, and delete the entries whose names sort before `oldest`.
 
     Raises:
@@ -150,28 +152,28 @@ def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list
     return [[b64decode(each.get("value", "")) for each in one["response_range"].get("kvs", ())] for one in answers]
 
 
-def votes(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
+def has_quorum(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
     """Whether a member answers in time and has a leader, which implies quorum."""
     try:
-        answer = https.ask(member, tls, "/health", seconds=seconds)
+        response = https.request(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
         _SILENT.add(member)
         return False
     _SILENT.discard(member)
-    return isinstance(answer.body, dict) and answer.body.get("health") == "true"
+    return isinstance(response.body, dict) and response.body.get("health") == "true"
 
 
-def conditions(endpoints: Sequence[Endpoint], tls: Path, seconds: Sequence[float] = ()) -> Mapping[Endpoint, Condition]:
+def health_of(endpoints: Sequence[Endpoint], tls: Path, seconds: Sequence[float] = ()) -> Mapping[Endpoint, Health]:
     """Probe all members in parallel; `seconds` has the timeout of each member."""
     with ThreadPoolExecutor(len(endpoints), thread_name_prefix="etcd") as pool:
-        found = pool.map(_condition, endpoints, repeat(tls), seconds or repeat(https.SECONDS))
+        found = pool.map(_health, endpoints, repeat(tls), seconds or repeat(https.SECONDS))
         return dict(zip(endpoints, found, strict=True))
 
 
-def position(member: Endpoint, tls: Path) -> int:
+def raft_index(member: Endpoint, tls: Path) -> int:
     """The Raft index of a member, with or without quorum; -1 if the member does not answer."""
     try:
-        return int(ask([member], tls, "maintenance/status", {})["raftIndex"])
+        return int(request([member], tls, "maintenance/status", {})["raftIndex"])
     except ConnectionFailed:
         return -1
 
@@ -182,18 +184,18 @@ def examine(member: Endpoint, tls: Path) -> VoterSeen:
     Raises:
         ConnectionFailed: the member does not answer.
     """
-    metrics = str(https.ask(member, tls, "/metrics").body)
-    version = https.ask(member, tls, "/version").body
+    metrics = str(https.request(member, tls, "/metrics").body)
+    version = https.request(member, tls, "/version").body
     return VoterSeen(version=str(version["etcdserver"]), fsync_seconds=_mean(metrics, _FSYNC))
 
 
-def make_room(endpoints: Sequence[Endpoint], tls: Path) -> None:
+def reclaim_space(endpoints: Sequence[Endpoint], tls: Path) -> None:
     """Compact old revisions, defragment one member after the other, and disarm the alarm. No key is changed.
 
     Raises:
         ConnectionFailed: etcd has no quorum, or a step failed.
     """
-    answering = [member for member, found in conditions(endpoints, tls).items() if found is not Condition.SILENT]
+    answering = [member for member, found in health_of(endpoints, tls).items() if found is not Health.SILENT]
     if not answering:
         raise ConnectionFailed("etcd has no majority")
     first = answering[0]
@@ -228,28 +230,28 @@ def as_postgres(line: str) -> str:
 def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
     for member in silent_last(members):
         with suppress(ConnectionFailed):
-            answer = https.ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
-            if answer.accepted:
-                return answer.body
+            response = https.request(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
+            if response.accepted:
+                return response.body
     raise ConnectionFailed("no member of etcd answers")
 
 
-def _condition(member: Endpoint, tls: Path, seconds: float) -> Condition:
+def _health(member: Endpoint, tls: Path, seconds: float) -> Health:
     with suppress(ConnectionFailed):
-        for path, condition in (("/health", Condition.WELL), ("/health?exclude=NOSPACE", Condition.FULL)):
-            answer = https.ask(member, tls, path, seconds=seconds)
-            if answer.accepted:
-                return condition
-            if not isinstance(answer.body, dict) or answer.body.get("reason") != "ALARM NOSPACE":
+        for path, health in (("/health", Health.HEALTHY), ("/health?exclude=NOSPACE", Health.FULL)):
+            response = https.request(member, tls, path, seconds=seconds)
+            if response.accepted:
+                return health
+            if not isinstance(response.body, dict) or response.body.get("reason") != "ALARM NOSPACE":
                 break
-    return Condition.SILENT
+    return Health.SILENT
 
 
 def _maintenance_request(member: Endpoint, tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-    answer = https.ask(member, tls, f"/v3/{path}", method="POST", document=document, seconds=_WORK_SECONDS)
-    if not answer.accepted or not isinstance(answer.body, dict):
-        raise ConnectionFailed(f"etcd on {member}: {answer.body}")
-    return answer.body
+    response = https.request(member, tls, f"/v3/{path}", method="POST", document=document, seconds=_WORK_SECONDS)
+    if not response.accepted or not isinstance(response.body, dict):
+        raise ConnectionFailed(f"etcd on {member}: {response.body}")
+    return response.body
 
 
 def _mean(metrics: str, name: str) -> float:

@@ -21,7 +21,7 @@ def port_of(node: NodeSpec) -> int:
     return node.port + REST_AFTER
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """The HTTP status, and the body as parsed JSON or as text."""
 
     status: int
@@ -32,7 +32,7 @@ class Answer(NamedTuple):
         return 200 <= self.status < 300
 
 
-def ask(
+def request(
     server: Endpoint,
     tls: Path,
     path: str,
@@ -41,7 +41,7 @@ def ask(
     document: Mapping[str, Any] | None = None,
     seconds: float = SECONDS,
     client: str = "haop",
-) -> Answer:
+) -> Response:
     """Send one request.
 
     Args:
@@ -60,16 +60,16 @@ def ask(
     body = None if document is None else json.dumps(document)
     try:
         connection.request(method, path, body, {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        text = answer.read().decode(errors="replace")
+        response = connection.getresponse()
+        text = response.read().decode(errors="replace")
     except (OSError, http.client.HTTPException) as error:
         raise ConnectionFailed(f"{server} does not answer: {error}") from error
     finally:
         connection.close()
     try:
-        return Answer(answer.status, json.loads(text))
+        return Response(response.status, json.loads(text))
     except ValueError:
-        return Answer(answer.status, text.strip())
+        return Response(response.status, text.strip())
 
 
 @lru_cache(maxsize=2)

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from haop.cluster import Cluster
-from haop.engines.base import QUIET_SECONDS, Keeper
+from haop.engines.base import QUIET_SECONDS, GuardOperations
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.guard.decide import FailOver
@@ -40,14 +40,18 @@ class Actions:
         self._cluster = cluster
         self._problems = problems
         self._unrecorded: deque[Callable[[], object]] = deque(maxlen=_MAX_UNRECORDED)  # events, while the disk is full
-        assert cluster.engine.keeper, "no guard for an engine that promotes by itself"
-        self._keeper: Keeper = cluster.engine.keeper
+        assert cluster.engine.guard_operations, "no guard for an engine that promotes by itself"
+        self._operations: GuardOperations = cluster.engine.guard_operations
         self._sync_check = ("", -_SLOW_CHECK_SECONDS, 0.0)  # the primary's sync state, the last check, the last change
 
     def prepare(self) -> None:
         """Reserve disk space for the records of a failover: the disk may be full then."""
         project = self._cluster.project
-        for reserve in (partial(intent.reserve, project), self._keeper.reserve, partial(guard_hold.prepare, project)):
+        for reserve in (
+            partial(intent.reserve, project),
+            self._operations.reserve,
+            partial(guard_hold.prepare, project),
+        ):
             self._attempt("disk space for records", reserve)
 
     def report_late_start(self) -> None:
@@ -69,7 +73,7 @@ class Actions:
         """
         at, service = time.monotonic(), self._cluster.runtime.state(name)
         written = (primary.node, primary.timeline, primary.lsn) if primary else None
-        files = self._keeper.examine(name, silent=silent and service.state is State.RUNNING, primary=written)
+        files = self._operations.examine(name, silent=silent and service.state is State.RUNNING, primary=written)
         return Inspection(
             name,
             at,
@@ -79,8 +83,8 @@ class Actions:
             files.rejoining,
             service.remark if service.state is State.STOPPED else None,
             service.intruder,
-            files.follows,
-            files.lacks,
+            files.upstream,
+            files.needs_lost_wal,
         )
 
     def fail_over(self, decision: FailOver, silent: frozenset[str], latest_reason: Callable[[], str]) -> str:
@@ -110,14 +114,14 @@ class Actions:
 
         _LOG.info("%s: %s; failing over", decision.old or "cluster", decision.why)
         try:
-            done = self._keeper.fail_over(note, silent=silent, certain=decision.candidate_verified)
+            done = self._operations.fail_over(note, silent=silent, certain=decision.candidate_verified)
         except Exception as error:
             detail = "; ".join(filter(None, (decision.why, steps(), describe_error(error))))
             self._record(_FAILOVER, "failed", decision.old, detail, started_at, phases=phases)
             if owns_intent and len(phases) == 1 and isinstance(error, NoPrimary | Refused):  # nothing was changed
                 intent.clear(project)
             raise
-        salvaged = "".join(f"; {each}" for each in done.told)
+        salvaged = "".join(f"; {each}" for each in done.salvage_summaries)
         detail = f"{decision.old or 'cluster'}: {latest_reason()}; {steps()}{salvaged}"
         self._record(_FAILOVER, "done", done.node, detail, started_at, phases=phases)
         # The failover is complete: if the record cannot be cleared now, it is cleared later.
@@ -135,7 +139,7 @@ class Actions:
     def repair(self, name: str, why: str) -> None:
         """Start a node, or start its rejoin; does not wait for it to stream."""
         started_at = time.monotonic()
-        if action := self._keeper.bring_back(name):
+        if action := self._operations.start_rejoin(name):
             self._record("guard repair", "done", name, f"{why}; {action}", started_at)
 
     def restart(self, name: str, why: str) -> None:
@@ -146,12 +150,12 @@ class Actions:
 
     def finish_rejoin(self, name: str, seconds: float) -> None:
         """The node streams again: drop the replication slots from its time as primary."""
-        detail = self._keeper.settle_in(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
+        detail = self._operations.finish_rejoin(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
         self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
 
     def clean_up(self, primary: str) -> None:
         """Clean up after a promotion, including one whose guard was killed."""
-        project, kept = self._cluster.project, self._keeper.tidy(primary)
+        project, kept = self._cluster.project, self._operations.finish_promotion(primary)
         if (record := intent.read(project)) and record.action == _FAILOVER:
             intent.clear(project)
         if kept:
@@ -160,7 +164,7 @@ class Actions:
     def reinstate(self, why: str) -> None:
         """Make the fenced primary the primary again, if there is certainly no other one."""
         started_at = time.monotonic()
-        fenced = self._keeper.reinstate()
+        fenced = self._operations.reinstate()
         self._record("guard reinstate", "done", ", ".join(fenced), why, started_at)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
@@ -179,12 +183,12 @@ class Actions:
         """Make the primary wait only for streaming standbys; `silent` nodes are not queried."""
         state, _, changed = self._sync_check
         self._sync_check = (state, now, changed)
-        for change in self._keeper.reconcile(silent, unconfirmed):
+        for change in self._operations.reconcile(silent, unconfirmed):
             self._record("guard sync", "done", None, change, now)
 
     def system_identifier(self, node: str) -> str:
         """PostgreSQL's system identifier of a node, from its files; "" if that cannot be read."""
-        return self._keeper.system(node)
+        return self._operations.system_identifier(node)
 
     def report_lost_wal(self, node: str, why: str) -> None:
         """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""

@@ -202,13 +202,13 @@ class Probes:
 
     def _keep_spare_session(self, name: str) -> None:
         """Keep a spare session on a standby. Close it after a missed probe: a hung session would block a failover."""
-        keeper, changed = self._cluster.engine.keeper, self._standby_changed[name]
-        assert keeper
+        operations, changed = self._cluster.engine.guard_operations, self._standby_changed[name]
+        assert operations
         while not self._until.is_set():
-            keeper.stand_by(name, candidate=name in self._standbys)
+            operations.keep_spare_session(name, candidate=name in self._standbys)
             changed.wait(_CONNECT_SECONDS)
             changed.clear()
-        keeper.stand_by(name, candidate=False)
+        operations.keep_spare_session(name, candidate=False)
 
     def _connect(self, name: str) -> None:
         """Probe with new connections; only a primary, because a standby that refuses them is no reason to act."""

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from haop.cluster import Cluster, orphans
 from haop.cluster.feature import features
-from haop.engines.base import Note, Promotion
+from haop.engines.base import EventCallback, Promotion
 from haop.errors import HaopError, Refused
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -28,7 +28,7 @@ def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Prom
 
 
 def execute(
-    cluster: Cluster, to: str | None, note: Note, *, accept_loss: bool = False, without: Collection[str] = ()
+    cluster: Cluster, to: str | None, note: EventCallback, *, accept_loss: bool = False, without: Collection[str] = ()
 ) -> Promotion:
     """Fail over. Returns what was done.
 
@@ -57,7 +57,7 @@ def execute(
     return done
 
 
-def _await_standbys(cluster: Cluster, except_for: set[str], note: Note) -> None:
+def _await_standbys(cluster: Cluster, except_for: set[str], note: EventCallback) -> None:
     """Wait until the other standbys stream from the new primary; only report those that do not."""
     started = SYSTEM_CLOCK.monotonic()
     for name in [node.name for node in cluster.engine.observe().standbys if node.name not in except_for]:

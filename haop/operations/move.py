@@ -111,7 +111,7 @@ def unfenceable_reason(cluster: Cluster) -> str | None:
         raise Refused(f"the cluster in {root} accepts writes", hint=hint)
     if unreachable := [node.name for node in observed.nodes if node.service.state is State.UNKNOWN]:
         return f"the hosts of {', '.join(unreachable)} do not answer"
-    return _engine(cluster).unsealable()
+    return _engine(cluster).unsealable_reason()
 
 
 def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_fenced: bool) -> status.Assessment:
@@ -233,13 +233,13 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         if _primary(old) != primary:
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
         with progress.step("checkpoint; the new cluster catches up"):
-            new_engine.await_last(_checkpoint(old, primary))
+            new_engine.await_final_record(_checkpoint(old, primary))
         stop_features(old)
         guard_hold.pause(old.project, None, guard_hold.DOWN)
         intent.begin(old.project, "move", primary)
         try:
             last = old_engine.retire(progress)
-            new_engine.await_last(last)
+            new_engine.await_final_record(last)
         except HaopError as error:
             hint = f"nothing was promoted; start the old cluster again: haop -C {old.project.root} up"
             raise HaopError(f"the move failed: {error.message}", hint=hint) from error

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from haop.cluster import Cluster
-from haop.engines.base import Note, Rejoining, ignored
+from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.project.audit import audited
 from haop.system.progress import UNSEEN, Progress
 
@@ -21,7 +21,7 @@ def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
     return cluster.engine.rejoin(cluster.require_node(node)).plan
 
 
-def rejoin(cluster: Cluster, node: str, note: Note) -> str:
+def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
     """Rejoin the node. Returns how it became a standby, and which of its WAL was kept."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
         decision = cluster.engine.rejoin(node).run(UNSEEN, note)
@@ -54,6 +54,6 @@ def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | Non
     """
     with audited(cluster.project, "rebuild", node=node) as outcome:
         remarks = seed(cluster, node, progress) if seed else []
-        decision = cluster.engine.rebuild(node).run(progress, ignored)
+        decision = cluster.engine.rebuild(node).run(progress, ignore_event)
         outcome.detail = "; ".join(filter(None, (*remarks, decision, cluster.engine.save_discarded_wal())))
     return outcome.detail

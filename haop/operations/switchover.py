@@ -2,7 +2,7 @@
 
 from haop.cluster import Cluster
 from haop.cluster.feature import planned_stop
-from haop.engines.base import Note, Switch
+from haop.engines.base import EventCallback, Switch
 from haop.errors import NoPrimary
 from haop.operations import status
 from haop.system.progress import Progress
@@ -25,7 +25,7 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
 
 
 def execute(
-    cluster: Cluster, chosen: Switch, progress: Progress, note: Note, *, force: bool = False
+    cluster: Cluster, chosen: Switch, progress: Progress, note: EventCallback, *, force: bool = False
 ) -> tuple[str, ...]:
     """Switch over, and make the old primary a standby. Returns a sentence for each standby that is not streaming yet.
 

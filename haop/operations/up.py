@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from haop.cluster import Cluster, disks, orphans
 from haop.cluster.feature import features
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import lost
@@ -48,7 +48,7 @@ def up(
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
     engine = cluster.engine
-    rearrangement = engine.rearrangement()
+    rearrangement = engine.plan_host_changes()
     moves = rearrangement.plan if rearrangement else ()
     orphan_names = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
     removals = orphans.removal_plan(cluster, orphan_names) if prune else ()
@@ -65,7 +65,7 @@ def up(
     services = cluster.services()
     engine.check(services)
     if rearrangement:
-        rearrangement.run(progress, ignored)
+        rearrangement.run(progress, ignore_event)
     render.write(cluster.project, cluster.stack())
     outdated = cluster.runtime.create(services, progress.step)
     for feature in features():

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.engines.base import Note
+from haop.engines.base import EventCallback
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
@@ -56,7 +56,9 @@ class PoolerFeature(Feature):
         return _access(cluster, status.primary.name) if status.primary else ()
 
     @contextmanager
-    def around_planned_stop(self, cluster: Cluster, note: Note, *, force: bool, cancellable: bool) -> Iterator[Note]:
+    def around_planned_stop(
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> Iterator[EventCallback]:
         """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then."""
         if not (found := Pooled.of(cluster)):
             yield note

@@ -96,7 +96,7 @@ def share(project: Project) -> None:
     }
     oldest = _stamp(SYSTEM_CLOCK.now() - _RETENTION)
     with suppress(ConnectionFailed):
-        client.add(client.members(project.spec), project.tls, _etcd_prefix(project), documents, oldest)
+        client.append_journal(client.members(project.spec), project.tls, _etcd_prefix(project), documents, oldest)
 
 
 def of_others(project: Project) -> list[Event]:

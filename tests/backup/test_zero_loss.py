@@ -120,10 +120,10 @@ def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -
     support.run_shell_on_node(shared, old, 'mv "$PGDATA" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"{standby} may lack acknowledged writes"):
         failover.execute(shared, None, lambda *_: None)
-    keeper = shared.engine.keeper
-    assert keeper
+    operations = shared.engine.guard_operations
+    assert operations
     with pytest.raises(HaopError, match=f"{standby} may lack acknowledged writes"):
-        keeper.fail_over(lambda *_: None, silent=frozenset(), certain=False)
+        operations.fail_over(lambda *_: None, silent=frozenset(), certain=False)
     support.run_shell_on_node(shared, old, 'mv "$PGDATA.away" "$PGDATA"')
     failover.execute(shared, None, lambda *_: None)
     assert support.sql(shared, standby, "SELECT 1 FROM ledger WHERE id = 1001", database="shop")

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from haop.cluster import Cluster
-from haop.engines.base import Note, Promotion
-from haop.engines.streaming.guard_actions import StreamingKeeper
+from haop.engines.base import EventCallback, Promotion
+from haop.engines.streaming.guard_actions import StreamingGuardOperations
 from haop.guard import process
 from haop.guard.loop import Guard
 from haop.model.service import Service
@@ -20,10 +20,10 @@ def die() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-class CrashingKeeper(StreamingKeeper):
+class CrashingOperations(StreamingGuardOperations):
     """Dies at the failover step that is named on the command line."""
 
-    def fail_over(self, note: Note, **how: Any) -> Promotion:
+    def fail_over(self, note: EventCallback, **how: Any) -> Promotion:
         moment = sys.argv[2]
         if moment == "fencing":
             die()
@@ -50,7 +50,7 @@ def die_on_node_start(cluster: Cluster) -> None:
 
 if __name__ == "__main__":
     cluster = Cluster.of(load(Path(sys.argv[1])))
-    type(cluster.engine).keeper = property(CrashingKeeper)  # type: ignore[assignment,method-assign]
+    type(cluster.engine).guard_operations = property(CrashingOperations)  # type: ignore[assignment,method-assign]
     if sys.argv[2] in {"readmitted", "started"}:
         die_on_node_start(cluster)
     with process.hold_lock(cluster.project) as lock:

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.engines.patroni.survey import survey
 from haop.operations import failover
 from haop.system.waiting import wait_until
@@ -96,7 +96,9 @@ def test_paused_cluster_shuts_down_cleanly_and_up_reports_the_pause(site):
     primary = site.primary
     site.ok("guard", "pause")
     wait_until(
-        lambda: site.cluster.engine.ask(primary, "/patroni").body.get("pause"), deadline=20, waiting_for="the pause"
+        lambda: site.cluster.engine.call_api(primary, "/patroni").body.get("pause"),
+        deadline=20,
+        waiting_for="the pause",
     )
     site.ok("down")
     assert "Patroni is paused" in site.refused("up")
@@ -112,7 +114,7 @@ def test_last_host_starts_alone_after_failover_accept_loss(site):
     for name in lost:
         site.hosts[name].power_off()
     assert "haop failover --accept-loss" in site.refused("up", "--accept-loss")
-    assert failover.execute(site.cluster, None, ignored, accept_loss=True, without=lost).node == "db3"
+    assert failover.execute(site.cluster, None, ignore_event, accept_loss=True, without=lost).node == "db3"
     assert site.sql("SELECT count(*) FROM ballast") == [(50000,)]
     for name in lost:
         site.hosts[name].lose_data()

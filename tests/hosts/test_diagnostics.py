@@ -92,7 +92,7 @@ def json_lines(done):
 
 
 def ask_etcd(cluster, what, **document):
-    return client.ask(cluster.engine.voters(), cluster.project.tls, what, document)
+    return client.request(cluster.engine.voters(), cluster.project.tls, what, document)
 
 
 def await_primary(cluster):
@@ -112,7 +112,9 @@ def edited(cluster, old, new):
 
 
 def etcd_sizes(cluster):
-    asked = (client.ask([member], cluster.project.tls, "maintenance/status", {}) for member in cluster.engine.voters())
+    asked = (
+        client.request([member], cluster.project.tls, "maintenance/status", {}) for member in cluster.engine.voters()
+    )
     return [int(each["dbSize"]) for each in asked]
 
 
@@ -167,7 +169,7 @@ def test_a_watcher_defragments_etcd(shop, docker):
 
     def is_freed():
         ask_etcd(shop, "kv/put", key=b64encode(b"/garbage").decode())  # pages become free with later commits
-        asked = (client.ask([each], shop.project.tls, "maintenance/status", {}) for each in shop.engine.voters())
+        asked = (client.request([each], shop.project.tls, "maintenance/status", {}) for each in shop.engine.voters())
         return all(int(each["dbSizeInUse"]) < 4 * MB for each in asked)
 
     wait_until(is_freed, deadline=30, pause=0.2, waiting_for="the compaction on every member")
@@ -205,7 +207,9 @@ def test_pause_by_another_operator_shows_in_events_and_status(shop, command, hao
         for root in (shop.project.root, other):
             actions = [each["action"] for each in json_lines(haop("-C", str(root), "events", "--json"))]
             assert (actions.count("guard pause"), actions.count("init")) == (1, 1)
-        wait_until(lambda: shop.engine.ask(primary, "/patroni").body.get("pause"), deadline=30, waiting_for="the pause")
+        wait_until(
+            lambda: shop.engine.call_api(primary, "/patroni").body.get("pause"), deadline=30, waiting_for="the pause"
+        )
         docker("pause", primary)
         assert {"no-primary", "guard-paused"} <= findings_by_code(shop).keys()
     finally:

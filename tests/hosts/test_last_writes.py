@@ -75,7 +75,9 @@ def test_an_interrupted_down_promotes_no_standby_and_up_allows_failovers_again(s
     assert (shop.engine.observe().primary, shop.runtime.state(primary).state) == (None, State.STOPPED)
     assert up(shop, UNSEEN).health is Health.HEALTHY
     assert support.primary_of(shop) == primary
-    wait_until(lambda: "tags" not in shop.engine.ask(standby, "/patroni").body, deadline=30, waiting_for="the reload")
+    wait_until(
+        lambda: "tags" not in shop.engine.call_api(standby, "/patroni").body, deadline=30, waiting_for="the reload"
+    )
 
 
 def test_status_reports_a_standby_that_an_interrupted_down_has_tagged(haop, shop, monkeypatch):

@@ -15,7 +15,7 @@ import yaml
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.etcd import client
 from haop.model.health import Health
 from haop.model.service import State
@@ -160,7 +160,7 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
 @pytest.mark.core("three-hosts")
 def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
     cluster = site.cluster
-    ask = partial(client.ask, cluster.engine.voters(), cluster.project.tls)
+    ask = partial(client.request, cluster.engine.voters(), cluster.project.tls)
     member = ask("maintenance/status", {})["header"]["member_id"]
     ask("maintenance/alarm", {"action": "ACTIVATE", "memberID": member, "alarm": "NOSPACE"})
     assert site.findings()["etcd-full"]["hint"] == "haop doctor --fix"
@@ -282,7 +282,7 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
     refused = haop("-C", str(cluster.project.root), "failover", "--accept-loss", "--yes")
     assert (refused.code, "a person's answer" in refused.err) == (2, True), refused.err
     names = [machine.name for machine in lost]
-    assert failover.execute(cluster, None, ignored, accept_loss=True, without=names).node == left
+    assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
     for machine in lost:
         machine.lose_data()

@@ -193,7 +193,7 @@ def test_delayed_standby_is_last_resort(
     folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch, haop: Haop, disk: str
 ) -> None:
     """A delayed standby has received more WAL than the other. It is promoted only if salvage on the other fails."""
-    monkeypatch.setattr(module, "MUCH_BYTES", 2**20)
+    monkeypatch.setattr(module, "LARGE_BACKLOG_BYTES", 2**20)
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         support.sql(cluster, "db2", "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
         support.sql(cluster, "db2", "SELECT pg_reload_conf()")

@@ -367,10 +367,10 @@ def test_a_failover_that_was_killed_after_salvage_is_completed_by_the_next(shop:
 
 def test_promotion_cleanup_keeps_operators_restore_command(shop: Cluster) -> None:
     primary = support.primary_of(shop)
-    support.streaming(shop).tidy_promotion(primary)
+    support.streaming(shop).clean_up_promotion(primary)
     support.sql(shop, primary, "ALTER SYSTEM SET restore_command = 'cp /archive/%f %p'")
     support.sql(shop, primary, "SELECT pg_reload_conf()")
-    support.streaming(shop).tidy_promotion(primary)
+    support.streaming(shop).clean_up_promotion(primary)
     settings = support.run_shell_on_node(shop, primary, 'cat "$PGDATA/postgresql.auto.conf"')
     assert "cp /archive/%f %p" in settings
     support.sql(shop, primary, "ALTER SYSTEM RESET restore_command")

@@ -133,7 +133,7 @@ def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
 @only_local  # decided by the engine, which does not know the runtime
 def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switching, "CATCH_UP_SECONDS", 0.5)
-    monkeypatch.setattr(switching, "NEAR_BYTES", 100_000)
+    monkeypatch.setattr(switching, "MAX_LAG_BYTES", 100_000)
     old, new = support.primary_of(shop), support.standby_of(shop)
     started = shop.engine.observe().primary
     plan = switchover.plan(shop, None)
@@ -235,7 +235,7 @@ def killed_at(shop: Cluster, plan: Switch, moment: str) -> None:
             raise Killed
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(switching.Switchover, "_put_back", lambda _: None)
+        patch.setattr(switching.Switchover, "_roll_back", lambda _: None)
         patch.setattr(intent, "clear", lambda _: None)
         with pytest.raises(Killed):
             switchover.execute(shop, plan, Quiet(), kill)

@@ -25,7 +25,7 @@ from haop.system.waiting import wait_until
 
 
 class Single:
-    keeper = None
+    guard_operations = None
 
     def __init__(self, project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> None:
         self.spec, self.secrets, self.runtime, self.accounts = project.spec, secrets, runtime, accounts
@@ -47,7 +47,7 @@ class Single:
             )
         }
 
-    def places(self) -> Mapping[str, Endpoint]:
+    def peer_endpoints(self) -> Mapping[str, Endpoint]:
         return {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}
 
     def observe(self, *_: object) -> ClusterStatus:
@@ -62,7 +62,7 @@ class Single:
             return Unreachable(name=name, endpoint=place, service=service, reason=error.message)
         return Reachable(name=name, endpoint=place, service=service, server=server)
 
-    def rearrangement(self) -> None:
+    def plan_host_changes(self) -> None:
         return None
 
     def record_hosts(self, *, forget_silent: bool) -> None:

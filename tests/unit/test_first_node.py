@@ -4,17 +4,17 @@ import json
 
 import pytest
 
-from haop.engines.patroni.survey import Data, Memory, Stored, most_advanced, risk, still_given_up
+from haop.engines.patroni.survey import DataDirectory, EtcdKeys, LastLeader, most_advanced, risk, still_abandoned
 from haop.errors import Refused
 from haop.model.lsn import Lsn
 
 
 def data(position, timeline=2, **more):
-    return Data(**{"system": "7", "timeline": timeline, "last_record": Lsn(position), **more})
+    return DataDirectory(**{"system": "7", "timeline": timeline, "last_record": Lsn(position), **more})
 
 
-ASYNC = Memory(leader="db1", timeline=2)
-SYNC = Memory(leader="db1", timeline=2, synchronous=frozenset({"db2", "db3"}), quorum=1)
+ASYNC = LastLeader(leader="db1", timeline=2)
+SYNC = LastLeader(leader="db1", timeline=2, synchronous=frozenset({"db2", "db3"}), quorum=1)
 STANDBYS = {"db2": data(5), "db3": data(6)}
 
 
@@ -47,8 +47,8 @@ def test_nodes_with_different_databases_are_refused():
         ({"db2": data(5)}, SYNC, ["db1", "db3"], [], "the host of the last primary db1"),
         ({"db2": data(5)}, SYNC, [], ["db1", "db3"], "the last primary db1"),
         ({"db1": data(5, primary=True)}, None, ["db2"], [], "the host of db2"),
-        ({"db1": data(5, 1, primary=True)}, Memory(), ["db2"], [], None),
-        ({"db1": data(5, 1, primary=True)}, Memory(timeline=2), ["db2"], [], "the host of db2"),
+        ({"db1": data(5, 1, primary=True)}, LastLeader(), ["db2"], [], None),
+        ({"db1": data(5, 1, primary=True)}, LastLeader(timeline=2), ["db2"], [], "the host of db2"),
         (STANDBYS, None, [], ["db1"], None),
         ({"db1": data(5, 1), "db2": data(6)}, ASYNC, ["db3"], [], "the host of db3"),
         ({"db2": data(5, 1), "db3": data(6)}, SYNC, ["db1"], [], "the host of the last primary db1"),
@@ -70,13 +70,13 @@ def test_a_removed_node_counts_if_etcd_does_not_know_better():
 
 def test_abandoned_data_count_again_after_rejoin():
     found = {"db1": data(9, primary=True), "db2": data(5), "db3": data(9, timeline=3, primary=True)}
-    assert still_given_up([*found, "db4"], found, ASYNC) == {"db3", "db4"}
+    assert still_abandoned([*found, "db4"], found, ASYNC) == {"db3", "db4"}
 
 
 def test_the_last_primary_is_read_from_patronis_keys():
     history = json.dumps([[1, 50331808, "no recovery target specified", "2030-01-01T00:00:00+00:00", "db1"]])
     sync = json.dumps({"leader": "db1", "sync_standby": "db2,db3", "quorum": 1})
-    assert Stored({"history": history}).memory is None
-    assert Stored({"status": "{}"}).memory == Memory()
-    assert Stored({"status": "{}", "history": history, "sync": "{}"}).memory == ASYNC
-    assert Stored({"status": "{}", "history": history, "sync": sync}).memory == SYNC
+    assert EtcdKeys({"history": history}).last_leader is None
+    assert EtcdKeys({"status": "{}"}).last_leader == LastLeader()
+    assert EtcdKeys({"status": "{}", "history": history, "sync": "{}"}).last_leader == ASYNC
+    assert EtcdKeys({"status": "{}", "history": history, "sync": sync}).last_leader == SYNC

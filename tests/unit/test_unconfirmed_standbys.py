@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from haop.engines.streaming import unconfirmed_standbys
-from haop.engines.streaming.unconfirmed_standbys import Behind
+from haop.engines.streaming.unconfirmed_standbys import Unconfirmed
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.lsn import Lsn
@@ -60,7 +60,7 @@ def test_adding_a_standby_again_keeps_its_time_and_resets_its_lsn(shop: Project)
     first = unconfirmed_standbys.read(shop)["db2"]
     assert (first.since is not None, first.lsn) == (True, None)
     unconfirmed_standbys.bound(shop, {"db2", "db3"}, 4, Lsn(77))
-    assert unconfirmed_standbys.read(shop) == {"db2": Behind(since=first.since, timeline=4, lsn=Lsn(77))}, (
+    assert unconfirmed_standbys.read(shop) == {"db2": Unconfirmed(since=first.since, timeline=4, lsn=Lsn(77))}, (
         "db3 is not behind"
     )
     unconfirmed_standbys.add(shop, {"db2"})

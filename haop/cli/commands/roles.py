@@ -17,7 +17,7 @@ from haop.cli.options import (
 )
 
 if TYPE_CHECKING:
-    from haop.engines.base import Note, Promotion, Salvage
+    from haop.engines.base import EventCallback, Promotion, Salvage
 
 
 def register(app: typer.Typer) -> None:
@@ -241,7 +241,9 @@ def _next_steps(plan: "Promotion") -> list[str]:
     """The result of the salvage, and the command that makes each fenced node a standby."""
     damaged = {each.node for each in plan.salvaged if each.damaged}
     commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
-    return [*plan.told] + [f"make {node} a standby: haop {command} {node}" for node, command in commands.items()]
+    return [*plan.salvage_summaries] + [
+        f"make {node} a standby: haop {command} {node}" for node, command in commands.items()
+    ]
 
 
 def _summary(plan: "Promotion") -> str:
@@ -270,7 +272,7 @@ def _salvage_document(salvage: "Salvage") -> dict[str, object]:
     }
 
 
-def _event_printer() -> "Note":
+def _event_printer() -> "EventCallback":
     """Prints each event on standard error, with the seconds since the start of the command."""
     from rich.text import Text
 

@@ -15,7 +15,7 @@ from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client, https
-from haop.etcd.https import Answer
+from haop.etcd.https import Response
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
@@ -53,10 +53,10 @@ class SharedLock:
         if self._lease:
             return True
         try:
-            lease = str(self._ask("lease/grant", {"TTL": _LEASE_SECONDS})["ID"])
+            lease = str(self._request("lease/grant", {"TTL": _LEASE_SECONDS})["ID"])
             free = {"key": self._key, "target": "VERSION", "result": "EQUAL", "version": 0}
             value = b64encode(json.dumps(self._record).encode()).decode()
-            done = self._ask(
+            done = self._request(
                 "kv/txn",
                 {
                     "compare": [free],
@@ -67,13 +67,13 @@ class SharedLock:
         except ConnectionFailed:
             return False
         if not done.get("succeeded"):
-            self._ask("lease/revoke", {"ID": lease})
+            self._request("lease/revoke", {"ID": lease})
             found = done["responses"][0]["response_range"]["kvs"][0]
             holder = json.loads(b64decode(found["value"]))
             if holder.get("place") != self._record["place"]:
                 raise _refusal(holder)
             # The holder ran in this project folder, whose local lock we hold: it was killed, or etcd stopped first.
-            self._ask("lease/revoke", {"ID": found["lease"]})
+            self._request("lease/revoke", {"ID": found["lease"]})
             return self.acquire()
         self._lease = lease
         threading.Thread(target=self._renew, daemon=True, name="lock in etcd").start()
@@ -84,21 +84,21 @@ class SharedLock:
         self._released.set()
         if self._lease:
             with suppress(ConnectionFailed):  # the lease expires soon
-                self._ask("lease/revoke", {"ID": self._lease})
+                self._request("lease/revoke", {"ID": self._lease})
             self._lease = ""
 
     def _renew(self) -> None:
         """Renew the lease until the lock is released. If the lease has expired, interrupt this command with SIGINT."""
         while not self._released.wait(_RENEWAL_SECONDS):
             with suppress(ConnectionFailed):
-                if not self._ask("lease/keepalive", {"ID": self._lease}).get("result", {}).get("TTL"):
+                if not self._request("lease/keepalive", {"ID": self._lease}).get("result", {}).get("TTL"):
                     self.lost = not self._released.is_set()
                     break
         if self.lost:
             signal.raise_signal(signal.SIGINT)
 
-    def _ask(self, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        return client.ask(self._members, self._tls, path, document)
+    def _request(self, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+        return client.request(self._members, self._tls, path, document)
 
 
 def _refusal(holder: Mapping[str, str]) -> Refused:
@@ -141,7 +141,7 @@ class PatroniNodes(Nodes):
     def role_on_disk(self, name: str) -> Role | None:
         """Primary if the node's Patroni reports that, which needs no password; else None: only the quorum knows."""
         with suppress(ConnectionFailed):
-            if any(node.name == name for node in self.spec.nodes) and self.ask(name, "/primary").accepted:
+            if any(node.name == name for node in self.spec.nodes) and self.call_api(name, "/primary").accepted:
                 return Role.PRIMARY
         return None
 
@@ -161,14 +161,14 @@ class PatroniNodes(Nodes):
         folder, booted = self.project.root.stat(), Path("/proc/sys/kernel/random/boot_id")
         return f"{booted.read_text().strip() if booted.exists() else platform.node()}:{folder.st_dev}:{folder.st_ino}"
 
-    def ask(self, node: str, path: str, *, method: str = "GET", **more: Any) -> Answer:
+    def call_api(self, node: str, path: str, *, method: str = "GET", **more: Any) -> Response:
         """Send a request to the REST API of one node.
 
         Raises:
             ConnectionFailed: its Patroni does not answer.
         """
         address = Endpoint(self.runtime.endpoint(node).host, https.port_of(self.spec.node(node)))
-        return https.ask(address, self.project.tls, path, method=method, **more)
+        return https.request(address, self.project.tls, path, method=method, **more)
 
     def request(self, node: str, path: str, document: Mapping[str, Any] | None = None, method: str = "POST") -> None:
         """Request a change. Patroni may accept it before it is done, so the caller must wait for the effect.
@@ -179,7 +179,7 @@ class PatroniNodes(Nodes):
             HaopError: Patroni refuses, with its reason.
         """
         try:
-            answer = self.ask(node, path, method=method, document=document or {}, seconds=_CHANGE_SECONDS)
+            answer = self.call_api(node, path, method=method, document=document or {}, seconds=_CHANGE_SECONDS)
         except ConnectionFailed as error:
             if isinstance(error.__cause__, TimeoutError):
                 return  # Patroni has received the request, and is carrying it out
@@ -196,7 +196,7 @@ class PatroniNodes(Nodes):
         problem: ConnectionFailed | None = None
         for node in self.spec.nodes:
             try:
-                self.ask(node.name, "/liveness")
+                self.call_api(node.name, "/liveness")
             except ConnectionFailed as error:
                 problem = error
             else:
@@ -210,7 +210,7 @@ class PatroniNodes(Nodes):
         Raises:
             ConnectionFailed: that Patroni does not answer.
         """
-        return {each["name"]: each["role"] for each in self.ask(node, "/cluster").body["members"]}
+        return {each["name"]: each["role"] for each in self.call_api(node, "/cluster").body["members"]}
 
     def lacks_candidate(self, status: ClusterStatus) -> bool:
         """Whether Patroni would promote none of the standbys, because etcd does not name it as synchronous yet.
@@ -222,13 +222,13 @@ class PatroniNodes(Nodes):
             return False
         return not {"sync_standby", "quorum_standby"} & {*self.members(status.primary.name).values()}
 
-    def look_now(self, node: str) -> None:
+    def wake_ha_loop(self, node: str) -> None:
         """Make a node's Patroni run its HA loop at once instead of after `loop_wait`, if it answers.
 
         Any change of the configuration wakes the loop, even the removal of a key that does not exist.
         """
         with suppress(ConnectionFailed):
-            self.ask(node, "/config", method="PATCH", document={"nothing": None})
+            self.call_api(node, "/config", method="PATCH", document={"nothing": None})
 
     def await_streaming(
         self,
@@ -262,7 +262,7 @@ class PatroniNodes(Nodes):
             if meanwhile:
                 meanwhile(status)
             for node in status.reachable if hurry else ():
-                self.look_now(node.name)
+                self.wake_ha_loop(node.name)
             return None
 
         return wait_until(

@@ -138,7 +138,7 @@ class Converging:
             for node in (node for node in refusing if node.name == leader):
                 self._regain_access(node)
         with suppress(ConnectionFailed):
-            if observed.primary and nodes.ask(observed.primary.name, "/primary").accepted:
+            if observed.primary and nodes.call_api(observed.primary.name, "/primary").accepted:
                 return observed.primary.name
         return None
 
@@ -149,7 +149,7 @@ class Converging:
             HaopError: the leader keeps refusing haop's connections.
         """
         name = leader.name
-        if name not in self._reloaded and (password := primary_setup.previous(self._nodes, leader)):
+        if name not in self._reloaded and (password := primary_setup.previous_password(self._nodes, leader)):
             self._nodes.hosts.amend(name, "patroni.yml", lambda text: _with_password(text, password))
         self._reload(name)
         if self._refuses_for(name) > _REFUSED_SECONDS:
@@ -171,7 +171,7 @@ class Converging:
         """Set up roles, passwords and Patroni's dynamic configuration; then reload every Patroni."""
         nodes = self._nodes
         primary = primary_setup.primary_of(nodes)
-        with primary_setup.link_to(nodes, primary) as connection:
+        with primary_setup.connect_to_primary(nodes, primary) as connection:
             connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
             primary_setup.make_roles(nodes, connection)
             primary_setup.set_passwords(nodes, connection)
@@ -197,7 +197,7 @@ class Converging:
             streaming = self._nodes.await_streaming(standbys, REJOIN_SECONDS, hurry=True, meanwhile=self._refresh)
         with self._progress.step("verify: every standby replays a token written on the primary"):
             verify_replay(self._nodes, streaming)
-        election.take_back(self._nodes, running)
+        election.clear_abandoned(self._nodes, running)
 
     def _refresh(self, status: ClusterStatus) -> None:
         """Reload or restart standbys that started with outdated files because their hosts were down."""

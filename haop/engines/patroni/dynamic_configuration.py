@@ -54,7 +54,7 @@ def is_paused(nodes: PatroniNodes) -> bool:
 
 def converge(nodes: PatroniNodes, primary: str) -> None:
     """Apply haop.toml to the configuration, and wait until every reachable Patroni has written the settings."""
-    wanted, current = dynamic(nodes.spec), nodes.ask(primary, "/config").body
+    wanted, current = dynamic(nodes.spec), nodes.call_api(primary, "/config").body
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}
         if "slots" in document:  # a PATCH removes only the keys that it sets to null
@@ -93,7 +93,7 @@ def _enable_strict(nodes: PatroniNodes, primary: str) -> None:
         if all(node.server.synchronous_standby_names for node in nodes.observe().primaries):
             return True
         nodes.request(primary, "/reload")
-        nodes.look_now(primary)
+        nodes.wake_ha_loop(primary)
         return False
 
     wait_until(
@@ -113,7 +113,7 @@ def _disable_strict(nodes: PatroniNodes, primary: str) -> None:
             lambda: not _waits_for_any(nodes),
             deadline=_LOOPS_SECONDS,
             pause=0.1,
-            waiting_for=f"{primary} to go on alone",
+            waiting_for=f"{primary} to stop requiring a standby",
             hint=f"haop logs --node {primary}",
         )
     finally:

@@ -12,7 +12,7 @@ from haop import features
 from haop.engines.patroni import survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
-from haop.engines.patroni.survey import Data, Stored, Survey
+from haop.engines.patroni.survey import DataDirectory, EtcdKeys, Survey
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.etcd import client
 from haop.model.config.hosts import PROXY, VOTER, WATCHER
@@ -28,7 +28,7 @@ _FIRST_SECONDS = 30.0  # the start timeout of a node if another node has the sam
 _ROUNDS = 30  # each node may fail once, and the leader may change
 _LEADER_KEY_SECONDS = 60  # the lease of the leader key: if haop is killed, Patroni elects a leader after it
 _RACE_SECONDS = 15.0  # for running standbys to elect a leader: two HA loops, plus a margin
-GIVEN_UP = "given-up"  # lists the nodes whose later data an operator has abandoned
+ABANDONED_KEY = "given-up"  # lists the nodes whose later data an operator has abandoned
 _DATABASE_KEYS = ("status", "sync", "history", "failsafe")  # Patroni's keys that describe one database
 
 
@@ -134,8 +134,8 @@ class Election:
     def _promote(self, surveyed: Survey) -> None:
         """Make the most advanced node the primary. If it does not start, the next call takes another node."""
         nodes, keys = self._nodes, survey.read(self._nodes)
-        last_leader = keys.memory if keys.system in {data.system for data in surveyed.found.values()} else None
-        abandoned = survey.still_given_up(keys.document(GIVEN_UP) or (), surveyed.found, last_leader)
+        last_leader = keys.last_leader if keys.system in {data.system for data in surveyed.found.values()} else None
+        abandoned = survey.still_abandoned(keys.document(ABANDONED_KEY) or (), surveyed.found, last_leader)
         found = {name: data for name, data in surveyed.found.items() if name not in abandoned} or surveyed.found
         eligible = {name: data for name, data in found.items() if name not in self._failed}
         if not eligible:
@@ -152,10 +152,10 @@ class Election:
                 return
             again = "start the hosts that do not answer, then haop up; " if surveyed.silent else ""
             again += "put that node back into haop.toml; " if removed and not surveyed.silent else ""
-            raise Refused(problem, hint=f"{again}to go on with {name} and lose such writes: haop up --accept-loss")
+            raise Refused(problem, hint=f"{again}to continue with {name} and lose such writes: haop up --accept-loss")
         if problem:
             lost = dict.fromkeys({*abandoned, *unread, *removed, *ahead})
-            client.write(nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP), lost)
+            client.write(nodes.voters(), nodes.project.tls, nodes.key(ABANDONED_KEY), lost)
         self._register_database(keys, found[name])
         has_equal = sum(data.position == found[name].position for data in eligible.values()) > 1
         # `--accept-loss` that was given for another reason does not abandon a node that is only slow.
@@ -171,7 +171,7 @@ class Election:
                 return wait_until(self._has_leader, deadline=_RACE_SECONDS, pause=0.2, waiting_for="Patroni's failover")
         return False
 
-    def _register_database(self, keys: Stored, data: Data) -> None:
+    def _register_database(self, keys: EtcdKeys, data: DataDirectory) -> None:
         """Write the configuration and the system identifier to an etcd that lost its data or has another database's."""
         members, tls, key = self._nodes.voters(), self._nodes.project.tls, self._nodes.key
         if "config" not in keys.keys:
@@ -181,7 +181,9 @@ class Election:
                 client.delete(members, tls, key(name))
             client.put(members, tls, key("initialize"), data.system)
 
-    def _start_as_leader(self, name: str, data: Data, accepted: str | None, seconds: float, *, may_skip: bool) -> None:
+    def _start_as_leader(
+        self, name: str, data: DataDirectory, accepted: str | None, seconds: float, *, may_skip: bool
+    ) -> None:
         """Start a node and give it the leader key: Patroni then promotes it without a leader race."""
         nodes, claimed_at = self._nodes, 0.0
 
@@ -227,9 +229,9 @@ def removed_nodes(nodes: PatroniNodes) -> list[str]:
     return [name for name in others if not name.startswith((VOTER, WATCHER, PROXY))]
 
 
-def take_back(nodes: PatroniNodes, streaming: Collection[str]) -> None:
+def clear_abandoned(nodes: PatroniNodes, streaming: Collection[str]) -> None:
     """Remove nodes that are streaming again from the list of abandoned nodes."""
-    members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(GIVEN_UP)
+    members, tls, key = nodes.voters(), nodes.project.tls, nodes.key(ABANDONED_KEY)
     if abandoned := client.read(members, tls, key):
         client.write(members, tls, key, {name: None for name in abandoned if name not in streaming})
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
-from haop.engines.base import Note, ignored
+from haop.engines.base import EventCallback, ignore_event
 from haop.engines.nodes import await_replay
 from haop.engines.patroni import (
     converge,
@@ -45,7 +45,7 @@ class PatroniEngine(PatroniNodes):
         """Hold the lock in etcd. If etcd does not run yet, `converge` takes it later."""
         self.lock = self.shared_lock(command)
         if not (locked := self.lock.acquire()) and command not in {"down", "render"}:
-            findings.require_room(self)
+            findings.require_no_space_alarm(self)
         if not locked and command not in _WITHOUT_ETCD:
             raise Refused(
                 "no member of etcd answers, or they have no majority", hint="haop status; start them: haop up"
@@ -54,7 +54,9 @@ class PatroniEngine(PatroniNodes):
             yield
         except KeyboardInterrupt:
             if self.lock.lost:
-                problem = "this machine was cut off from etcd for too long: another operator may be at work by now"
+                problem = (
+                    "this machine was cut off from etcd for too long: another operator may be running a command by now"
+                )
                 raise HaopError(problem, hint="haop status, then repeat this command") from None
             raise
         finally:
@@ -72,8 +74,8 @@ class PatroniEngine(PatroniNodes):
         """Start etcd, then the node with the most advanced data, then the others."""
         return converge.Converging(self, services, progress, accept_loss=accept_loss).run()
 
-    def rearrangement(self) -> host_changes.Rearrangement:
-        return host_changes.Rearrangement(self)
+    def plan_host_changes(self) -> host_changes.HostChanges:
+        return host_changes.HostChanges(self)
 
     def record_hosts(self, *, forget_silent: bool) -> None:
         host_changes.record(self, forget_silent=forget_silent)
@@ -93,7 +95,7 @@ class PatroniEngine(PatroniNodes):
         *,
         rolling: bool = False,
         outdated: Collection[str] = (),
-        note: Note = ignored,
+        note: EventCallback = ignore_event,
     ) -> None:
         """Restart the standbys first; then the primary, in place or as a standby after a switchover."""
         restart.restart(self, progress, nodes, rolling=rolling, outdated=outdated, note=note)
@@ -115,14 +117,14 @@ class PatroniEngine(PatroniNodes):
         return roles.Rebuild(self, node)
 
     @property
-    def keeper(self) -> None:
+    def guard_operations(self) -> None:
         """None: the guard must not compete with Patroni's failover."""
         return None
 
-    def begin_again(self, node: str, primary: str) -> tuple[str, str]:
+    def activate_restored_data(self, node: str, primary: str) -> tuple[str, str]:
         """Starts etcd first: it may be down after a total loss."""
         converge.Converging(self, self.services(), UNSEEN).start_etcd()
-        return restore.begin_again(self, node, primary)
+        return restore.activate_restored_data(self, node, primary)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
         status = self.observe()
@@ -141,11 +143,11 @@ class PatroniEngine(PatroniNodes):
     def seal(self) -> None:
         move.seal(self)
 
-    def unsealable(self) -> str | None:
+    def unsealable_reason(self) -> str | None:
         return None if etcd_members.has_majority(self) else "etcd has no majority there"
 
-    def await_last(self, last: Lsn) -> None:
-        move.await_last(self, last)
+    def await_final_record(self, last: Lsn) -> None:
+        move.await_final_record(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         move.take_over(self, last, progress)

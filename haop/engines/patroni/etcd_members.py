@@ -46,22 +46,22 @@ class Member(NamedTuple):
         return Endpoint(host, int(port) - 1)
 
 
-def listed(members: Sequence[Endpoint], tls: Path) -> list[Member]:
+def list_members(members: Sequence[Endpoint], tls: Path) -> list[Member]:
     """All members, according to the first of these endpoints that answers.
 
     Raises:
         ConnectionFailed: no member answers.
     """
-    return _parsed(client.ask(members, tls, "cluster/member/list", {})["members"])
+    return _parsed(client.request(members, tls, "cluster/member/list", {})["members"])
 
 
-def listed_for_peers(member: Endpoint, tls: Path) -> list[Member]:
+def list_members_as_peer(member: Endpoint, tls: Path) -> list[Member]:
     """All members, read from the peer port: a member that has had no quorum since its start answers only there.
 
     Raises:
         ConnectionFailed: the member does not answer.
     """
-    answer = https.ask(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
+    answer = https.request(Endpoint(member.host, member.port + 1), tls, "/members", client=PEER)
     if not isinstance(answer.body, list):
         raise ConnectionFailed(f"etcd on {member}: {answer.body}")
     return _parsed({**each, "ID": each["id"]} for each in answer.body)
@@ -100,7 +100,7 @@ def _change(
     def accepted() -> Mapping[str, Any] | None:
         nonlocal reason
         try:
-            return client.ask(members, tls, f"cluster/member/{subject}", document)
+            return client.request(members, tls, f"cluster/member/{subject}", document)
         except ConnectionFailed as error:
             reason = error.message
             return {"done": True} if done and done in reason else None
@@ -182,12 +182,12 @@ def changes(
 def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
     """Carry out `changes`, and delete the containers of former members. Returns the services that have joined."""
     tls, wanted = nodes.project.tls, urls(nodes)
-    members = listed(nodes.voters(), tls)
+    members = list_members(nodes.voters(), tls)
     silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
     blank = [name for name in wanted if name not in silent and not has_data(nodes, name)]
     steps = changes(members, wanted, blank=blank, silent=silent, alive=())
     if steps:  # liveness changes only the order, and probing a dead member takes seconds
-        alive = [member for member in members if client.votes(member.endpoint, tls)]
+        alive = [member for member in members if client.has_quorum(member.endpoint, tls)]
         steps = changes(members, wanted, blank=blank, silent=silent, alive=alive)
     for step in steps:
         if isinstance(step, str):
@@ -209,7 +209,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
 def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
     name, tls = service.name, nodes.project.tls
     url = urls(nodes)[name]
-    others = [member.endpoint for member in listed(nodes.voters(), tls) if member.joined]
+    others = [member.endpoint for member in list_members(nodes.voters(), tls) if member.joined]
     nodes.runtime.remove(name)  # its data belong to a former membership
     nodes.runtime.create({name: service}, progress.step)
     members = add_learner(others, tls, url)
@@ -233,7 +233,7 @@ def urls(nodes: PatroniNodes) -> Mapping[str, str]:
 def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
     """Whether etcd has a leader and accepts writes, according to any member, or to the member `of`."""
     addresses = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
-    return any(client.votes(address, nodes.project.tls) for address in addresses)
+    return any(client.has_quorum(address, nodes.project.tls) for address in addresses)
 
 
 def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:

@@ -83,7 +83,7 @@ def _member_lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, S
 
 def _member_list(nodes: PatroniNodes, name: str) -> Sequence[Member]:
     with suppress(ConnectionFailed):
-        return etcd_members.listed_for_peers(etcd_members.endpoints(nodes)[name], nodes.project.tls)
+        return etcd_members.list_members_as_peer(etcd_members.endpoints(nodes)[name], nodes.project.tls)
     return ()
 
 
@@ -107,26 +107,26 @@ def _recover(
         raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_LOST_HOSTS_HINT)
     for orphan in orphans:
         nodes.runtime.stop(nodes.hosts.name_of(orphan))
-    go_on_alone(nodes, services[first], [name for name in answering if name != first], progress)
+    force_single_member(nodes, services[first], [name for name in answering if name != first], progress)
     # This member may have missed the last promotion: without these keys the next primary is chosen by the data alone.
-    for key in ("status", election.GIVEN_UP):
+    for key in ("status", election.ABANDONED_KEY):
         client.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
     record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
 
 
-def go_on_alone(nodes: PatroniNodes, service: Service, others: Collection[str], progress: Progress) -> None:
+def force_single_member(nodes: PatroniNodes, service: Service, others: Collection[str], progress: Progress) -> None:
     """Make a member the only one of a new etcd cluster, with its data, and delete the other members.
 
     See etcd's documentation, "Disaster recovery": `--force-new-cluster`.
     """
     name, tls = service.name, nodes.project.tls
     address, url = [etcd_members.endpoints(nodes)[name]], etcd_members.urls(nodes)[name]
-    with progress.step(f"{name} goes on without the others"):
+    with progress.step(f"{name} forms a new etcd cluster without the others"):
         for other in others:
             nodes.runtime.stop(other)
         with etcd_members.started_with(nodes, service, {"force-new-cluster": True}):
             etcd_members.await_majority(nodes, name)
-        (alone,) = etcd_members.listed(address, tls)
+        (alone,) = etcd_members.list_members(address, tls)
         if alone.url != url:
             etcd_members.move(address, tls, alone, url)
         for other in others:
@@ -178,8 +178,8 @@ def force_new_cluster(nodes: PatroniNodes, progress: Progress) -> None:
         DeadlineExceeded: that member does not start.
     """
     survivors, addresses = _survivors(nodes), etcd_members.endpoints(nodes)
-    first = max(survivors, key=lambda name: client.position(addresses[name], nodes.project.tls))
-    go_on_alone(nodes, nodes.services()[first], [name for name in survivors if name != first], progress)
+    first = max(survivors, key=lambda name: client.raft_index(addresses[name], nodes.project.tls))
+    force_single_member(nodes, nodes.services()[first], [name for name in survivors if name != first], progress)
 
 
 def await_end_of_lease(nodes: PatroniNodes) -> None:

@@ -8,7 +8,7 @@ from haop.engines.patroni import etcd_members, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostSilent, Refused
 from haop.etcd import client
-from haop.etcd.client import Condition
+from haop.etcd.client import Health
 from haop.etcd.https import SECONDS
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
@@ -38,25 +38,25 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     # A host that is known to be unreachable has already cost one timeout.
     gone = {nodes.spec.host_of(node.name) for node in status.nodes if node.service.state is State.UNKNOWN}
     timeouts = [_SILENT_SECONDS if voter in gone else SECONDS for voter in hosts.voters]
-    found = client.conditions(nodes.voters(), tls, timeouts)
-    if Condition.FULL in found.values():
+    found = client.health_of(nodes.voters(), tls, timeouts)
+    if Health.FULL in found.values():
         yield _FULL
-    if silent := [name for name, each in zip(hosts.voters, found.values(), strict=True) if each is Condition.SILENT]:
+    if silent := [name for name, each in zip(hosts.voters, found.values(), strict=True) if each is Health.SILENT]:
         yield _unreachable_members(silent, len(hosts.voters))
         if len(silent) > len(hosts.voters) // 2:
             return  # Patroni itself waits for etcd, and does not answer
-    yield from _pause(nodes, [member for member, each in found.items() if each is not Condition.SILENT])
+    yield from _pause(nodes, [member for member, each in found.items() if each is not Health.SILENT])
     if status.primary:
         yield from _patroni(nodes, status, status.primary.name)
 
 
-def require_room(nodes: PatroniNodes) -> None:
+def require_no_space_alarm(nodes: PatroniNodes) -> None:
     """Refuse a command that needs to write to etcd while the NOSPACE alarm is raised.
 
     Raises:
         Refused: the alarm is raised.
     """
-    if Condition.FULL in client.conditions(nodes.voters(), nodes.project.tls).values():
+    if Health.FULL in client.health_of(nodes.voters(), nodes.project.tls).values():
         raise Refused(_FULL.message, hint=_FULL.hint)
 
 
@@ -91,12 +91,12 @@ def _unreachable_members(silent: list[str], count: int) -> Finding:
 def _cluster(nodes: PatroniNodes, name: str) -> Any:
     """Get `/cluster`, with one retry: Patroni closes its port for a moment when it reloads a new certificate."""
     try:
-        return nodes.ask(name, "/cluster").body
+        return nodes.call_api(name, "/cluster").body
     except ConnectionFailed as error:
         if isinstance(error.__cause__, TimeoutError):
             raise
     SYSTEM_CLOCK.sleep(_REOPEN_SECONDS)
-    return nodes.ask(name, "/cluster").body
+    return nodes.call_api(name, "/cluster").body
 
 
 def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterator[Finding]:
@@ -134,7 +134,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
             code="leader-differs",
             severity=Severity.WARNING,
             node=primary,
-            message=f"{primary} accepts writes, but the leader in etcd is {' and '.join(leaders) or 'nobody'}",
+            message=f"{primary} accepts writes, but the leader in etcd is {' and '.join(leaders) or 'not set'}",
             hint="wait a moment: Patroni settles it; then haop status, haop logs",
         )
 
@@ -154,14 +154,16 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
     gone = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
     addresses = (address for address in nodes.voters() if address.host not in gone)
     if not (
-        endpoint := next((each for each in addresses if client.votes(each, nodes.project.tls, _HEALTH_SECONDS)), None)
+        endpoint := next(
+            (each for each in addresses if client.has_quorum(each, nodes.project.tls, _HEALTH_SECONDS)), None
+        )
     ):
         return
     with suppress(ConnectionFailed):
-        keys = survey.Stored(client.below([endpoint], nodes.project.tls, nodes.key()))
+        keys = survey.EtcdKeys(client.read_prefix([endpoint], nodes.project.tls, nodes.key()))
         for name, address in keys.misplaced(nodes.spec).items():
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
-        found = {member.url: member for member in etcd_members.listed([endpoint], nodes.project.tls)}
+        found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
         wanted = etcd_members.urls(nodes)
         more = [
             f"has {each.name or 'a learner'} at {each.endpoint.host}"

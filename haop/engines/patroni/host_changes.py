@@ -11,11 +11,11 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any
 
-from haop.engines.base import Note, Switch
+from haop.engines.base import EventCallback, Switch
 from haop.engines.patroni import dynamic_configuration, etcd_members, shutdown, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import await_primary
-from haop.engines.patroni.survey import Stored
+from haop.engines.patroni.survey import EtcdKeys
 from haop.errors import ConnectionFailed, HostSilent, Refused
 from haop.etcd import client
 from haop.model.config.hosts import VOTER
@@ -30,7 +30,7 @@ _CONNECT_SECONDS = 5.0
 _ONE_AT_A_TIME = "change one host at a time; or first stop the cluster with its former haop.toml: haop down"
 
 
-class Rearrangement:
+class HostChanges:
     """Moves the primary role off a node that leaves, and stops the nodes that listen at an old address."""
 
     def __init__(self, nodes: PatroniNodes) -> None:
@@ -60,7 +60,7 @@ class Rearrangement:
             own = deployment.read(self._nodes.project)
             deployment.write(self._nodes.project, deployment.parse(text).with_hosts(own.hosts))
 
-    def run(self, progress: Progress, note: Note) -> None:
+    def run(self, progress: Progress, note: EventCallback) -> None:
         """Switch over if necessary, and stop the moved nodes; `haop up` starts them at their new addresses."""
         nodes = self._nodes
         nodes.hosts.strays.record_hosts()
@@ -77,15 +77,15 @@ class Rearrangement:
                 shutdown.stop_node(nodes, name)
 
     @cached_property
-    def _keys(self) -> Stored:
+    def _keys(self) -> EtcdKeys:
         with suppress(ConnectionFailed):
             return survey.read(self._nodes)
-        return Stored({})
+        return EtcdKeys({})
 
     @cached_property
     def _moved_nodes(self) -> Sequence[str]:
         """The nodes that are running with another address or port than haop.toml has."""
-        addresses = self._nodes.places()
+        addresses = self._nodes.peer_endpoints()
         running = {
             node.name: self._settings(node.name, PurePosixPath("patroni.yml")) for node in self._nodes.spec.nodes
         }
@@ -102,7 +102,7 @@ class Rearrangement:
         leader, misplaced = self._keys.leader, self._keys.misplaced(self._nodes.spec)
         if not leader or leader not in misplaced:
             return None
-        last_leader = self._keys.memory
+        last_leader = self._keys.last_leader
         eligible = {
             name: member.get("xlog_location", 0)
             for name, member in self._keys.members.items()

@@ -84,7 +84,7 @@ def _without_old_settings(nodes: PatroniNodes) -> ClusterStatus:
     return observed
 
 
-def await_last(nodes: PatroniNodes, last: Lsn) -> None:
+def await_final_record(nodes: PatroniNodes, last: Lsn) -> None:
     """Wait until all nodes have received the WAL record at `last`: Patroni may promote any of them.
 
     Raises:
@@ -111,12 +111,12 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
         lambda: _leader(nodes),
         deadline=_TAKE_OVER_SECONDS,
         pause=0.1,
-        waiting_for="Patroni to choose who is promoted",
+        waiting_for="Patroni to elect a standby leader",
         hint="haop logs",
     )
     if nodes.observe().primary:
         return  # an earlier call has requested the promotion
-    await_last(nodes, last)
+    await_final_record(nodes, last)
     with progress.step(f"Patroni promotes {leader}"):
         nodes.request(leader, "/config", {"standby_cluster": None}, method="PATCH")
         wait_until(
@@ -166,4 +166,4 @@ def seal(nodes: PatroniNodes) -> None:
         is_over = SYSTEM_CLOCK.monotonic() - sealed_at > loops or not any(observed.reachable)
         return is_over and not observed.primary
 
-    wait_until(settled, deadline=_TAKE_OVER_SECONDS, pause=0.2, waiting_for="Patroni to promote nobody")
+    wait_until(settled, deadline=_TAKE_OVER_SECONDS, pause=0.2, waiting_for="Patroni to demote any primary")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable
 
-from haop.engines.base import REJOIN_SECONDS, Note
+from haop.engines.base import REJOIN_SECONDS, EventCallback
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import Switchover, await_primary
@@ -30,7 +30,7 @@ def restart(
     *,
     rolling: bool,
     outdated: Collection[str],
-    note: Note,
+    note: EventCallback,
 ) -> None:
     """Restart the standbys, then the primary: in place, or after a switchover.
 
@@ -60,7 +60,7 @@ def _restart_in_turn(
     switch: Callable[[], object] | None,
     outdated: Collection[str],
     *,
-    note: Note,
+    note: EventCallback,
 ) -> None:
     """Restart these nodes one after the other; the primary after a switchover, or in place."""
     primary = primary_of(nodes)

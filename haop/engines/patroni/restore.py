@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 from haop.engines.patroni import election
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
-from haop.engines.patroni.survey import run_beside
+from haop.engines.patroni.survey import run_on_volume
 from haop.errors import HaopError
 from haop.etcd import client
 from haop.model.config.sections import layout
@@ -24,7 +24,7 @@ _STATE_KEYS = ("leader", "status", "sync", "history", "failover", "failsafe")  #
 _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
 
 
-def begin_again(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]:
+def activate_restored_data(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]:
     """Implements `Restorable`; needs etcd quorum. The data of the standbys are deleted, and cloned again later.
 
     Raises:
@@ -61,12 +61,12 @@ def complete(nodes: PatroniNodes) -> None:
         if name == plan["node"]:
             script = f'if [ -d "$PGDATA.{RESTORED}" ]; then {script}; mv "$PGDATA.{RESTORED}" "$PGDATA"; fi'
             script += f"; {_record_settings(nodes)}"
-        run_beside(nodes, name, f"{script}; {_DELETE}")
+        run_on_volume(nodes, name, f"{script}; {_DELETE}")
     # No node may bootstrap a new cluster; the node with this system identifier becomes the primary.
     client.put(members, tls, nodes.key("initialize"), plan["system"])
     if client.read(members, tls, nodes.key("config")) is None:
         client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
-    client.write(members, tls, nodes.key(election.GIVEN_UP), dict.fromkeys(election.removed_nodes(nodes)))
+    client.write(members, tls, nodes.key(election.ABANDONED_KEY), dict.fromkeys(election.removed_nodes(nodes)))
     for name in (*_STATE_KEYS, "restoring"):
         client.delete(members, tls, nodes.key(name))
 

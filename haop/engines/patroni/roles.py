@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
-from haop.engines.base import REJOIN_SECONDS, Note, Promotion, Rejoining, Switch
+from haop.engines.base import REJOIN_SECONDS, EventCallback, Promotion, Rejoining, Switch
 from haop.engines.nodes import choose
 from haop.engines.patroni import etcd_quorum, survey
 from haop.engines.patroni.control import PatroniNodes
@@ -34,7 +34,7 @@ class Switchover:
     def plan(self) -> Switch:
         return _await_candidate(self._nodes, self._to)
 
-    def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
+    def run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         """Request the switchover; wait until the new primary accepts writes and the old one streams from it."""
         nodes, plan = self._nodes, self.plan
         before = nodes.observe()
@@ -80,7 +80,7 @@ class Failover:
         lost = etcd_quorum.lost_hosts(self._nodes)
         if lost and not self._accept_loss:
             raise Refused(
-                f"{' and '.join(lost)} do not answer: without them etcd has no majority, and nobody may promote",
+                f"etcd has no majority ({', '.join(lost)} unreachable): no failover is possible",
                 hint="if they are lost for good: haop failover --accept-loss; else start them",
             )
         eligible = [node for node in status.standbys if self._to in {None, node.name}]
@@ -96,7 +96,7 @@ class Failover:
             )
         return Promotion(max(eligible, key=lambda node: node.server.wal_end).name, (), without=lost)
 
-    def run(self, progress: Progress, note: Note) -> Promotion:
+    def run(self, progress: Progress, note: EventCallback) -> Promotion:
         """Request the failover, and wait until the standby accepts writes."""
         plan = self.plan
         if plan.without:
@@ -132,7 +132,7 @@ class Rejoin:
         _require_standby(self._nodes, self._node)
         return Rejoining(f"start {self._node}; Patroni rewinds it if its timeline has diverged", rewinds=True)
 
-    def run(self, progress: Progress, note: Note) -> str:
+    def run(self, progress: Progress, note: EventCallback) -> str:
         """Start the node, and wait until it streams."""
         self._nodes.runtime.resume(self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
@@ -161,7 +161,7 @@ class Rebuild:
             raise Refused(f"{self._node} is not running", hint="start it: haop up")
         return f"delete the data of {self._node}, then clone the primary"
 
-    def run(self, progress: Progress, note: Note) -> str:
+    def run(self, progress: Progress, note: EventCallback) -> str:
         """Request the reinitialisation, and wait until the node streams."""
         before = self._started_at()
         with progress.step(f"Patroni deletes the data of {self._node} and clones the primary"):
@@ -229,7 +229,7 @@ def _await_candidate(nodes: PatroniNodes, to: str | None) -> Switch:
         if not is_worth_waiting(status, found, to):
             return status, found
         for node in status.reachable:
-            nodes.look_now(node.name)
+            nodes.wake_ha_loop(node.name)
         return None
 
     try:
@@ -266,6 +266,6 @@ def _probe_candidates(nodes: PatroniNodes) -> tuple[ClusterStatus, set[str]]:
     status, members = nodes.observe(), list[Mapping[str, Any]]()
     if status.primary:
         with suppress(ConnectionFailed):
-            answer = nodes.ask(status.primary.name, "/cluster")
+            answer = nodes.call_api(status.primary.name, "/cluster")
             members = answer.body["members"] if answer.accepted else []
     return status, ready(status, members, sync=nodes.sync)

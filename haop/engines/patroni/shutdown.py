@@ -30,7 +30,7 @@ def stop(nodes: PatroniNodes, name: str) -> None:
 def stop_node(nodes: PatroniNodes, name: str) -> None:
     """Stop a node cleanly. A paused Patroni leaves its server running, and the container's exit would kill it."""
     with suppress(HaopError, KeyError):  # no Patroni or no server is running, or haop.toml does not have the node
-        if nodes.ask(name, "/patroni").body.get("pause"):
+        if nodes.call_api(name, "/patroni").body.get("pause"):
             program = f"/usr/lib/postgresql/{nodes.spec.postgres}/bin/pg_ctl"
             nodes.hosts.containers(name).execute(name, "sh", "-c", _STOP, program, user="999")
     nodes.runtime.stop(name)
@@ -49,8 +49,8 @@ def _await_removal(nodes: PatroniNodes, name: str) -> None:
     """Wait until etcd has no `nofailover` for the node: elections and `haop status` read the tags from there."""
 
     def is_removed() -> bool:
-        nodes.look_now(name)
-        members = nodes.ask(name, "/cluster").body["members"]
+        nodes.wake_ha_loop(name)
+        members = nodes.call_api(name, "/cluster").body["members"]
         return not any(each["name"] == name and each.get("tags", {}).get("nofailover") for each in members)
 
     wait_until(is_removed, deadline=_RELOAD_SECONDS, pause=0.1, waiting_for=f"Patroni of {name} to reload")
@@ -60,7 +60,7 @@ def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
     """Tag a node `nofailover`. Returns whether its Patroni has the tag."""
 
     def has_reloaded() -> bool:
-        nodes.look_now(name)
+        nodes.wake_ha_loop(name)
         return _is_forbidden(nodes, name)
 
     try:
@@ -74,7 +74,7 @@ def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
 
 
 def _is_forbidden(nodes: PatroniNodes, name: str) -> bool:
-    state = nodes.ask(name, "/patroni").body
+    state = nodes.call_api(name, "/patroni").body
     return isinstance(state, dict) and bool(state.get("tags", {}).get("nofailover"))
 
 

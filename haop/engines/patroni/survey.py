@@ -40,7 +40,7 @@ _MEMBERS = "members/"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Data:
+class DataDirectory:
     """The state of a node's data directory, from its control file and its WAL."""
 
     system: str  # the system identifier
@@ -59,7 +59,7 @@ class Data:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Memory:
+class LastLeader:
     """The last primary and its synchronous standbys, as recorded in etcd."""
 
     leader: str | None = None  # None: an asynchronous cluster that never had a promotion
@@ -68,7 +68,7 @@ class Memory:
     quorum: int = 0  # this many of them may lack an acknowledged write
 
 
-def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
+def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | None) -> str:
     """The node with the latest WAL; of equal ones, the last primary.
 
     Raises:
@@ -80,13 +80,13 @@ def most_advanced(found: Mapping[str, Data], memory: Memory | None) -> str:
             f"the nodes have different databases, by their system identifiers: {each}",
             hint="haop down; on its host, delete the volume of each node with the wrong one; then haop up",
         )
-    leader = memory.leader if memory else None
+    leader = last_leader.leader if last_leader else None
     return max(found, key=lambda name: (found[name].position, found[name].primary, name == leader))
 
 
 def risk(
-    found: Mapping[str, Data],
-    memory: Memory | None,
+    found: Mapping[str, DataDirectory],
+    last_leader: LastLeader | None,
     *,
     silent: Collection[str],
     blank: Collection[str],
@@ -96,51 +96,55 @@ def risk(
 
     Args:
         found: the data of the nodes that can start.
-        memory: the last leader according to etcd; None if etcd has lost its data.
+        last_leader: the last leader according to etcd; None if etcd has lost its data.
         silent: nodes whose hosts do not answer.
         blank: nodes that have no data.
         removed: nodes that have data, but are not in haop.toml.
     """
-    best = found[most_advanced(found, memory)]
-    is_current = memory is not None and best.timeline >= memory.timeline
-    if memory and is_current:
-        current = {name for name, data in found.items() if data.timeline >= memory.timeline}  # excludes stale copies
-        has_primary = memory.leader in current if memory.leader else best.primary
-        if has_primary or len(memory.synchronous & current) > memory.quorum:
+    best = found[most_advanced(found, last_leader)]
+    is_current = last_leader is not None and best.timeline >= last_leader.timeline
+    if last_leader and is_current:
+        current = {
+            name for name, data in found.items() if data.timeline >= last_leader.timeline
+        }  # excludes stale copies
+        has_primary = last_leader.leader in current if last_leader.leader else best.primary
+        if has_primary or len(last_leader.synchronous & current) > last_leader.quorum:
             return None
     if silent:
         holder = (
-            f"the last primary {memory.leader}"
-            if memory and memory.leader in silent
+            f"the last primary {last_leader.leader}"
+            if last_leader and last_leader.leader in silent
             else " and of ".join(sorted(silent))
         )
         return f"the host of {holder} does not answer: it may have later data"
-    if memory and is_current and (best.complete or not (blank or removed)):
+    if last_leader and is_current and (best.complete or not (blank or removed)):
         return None
     if removed:
         return f"{' and '.join(sorted(removed))} may have later data, but haop.toml does not have that node there"
-    if not memory:
+    if not last_leader:
         return None
-    last = f"the last primary {memory.leader}" if memory.leader else "the last primary"
+    last = f"the last primary {last_leader.leader}" if last_leader.leader else "the last primary"
     return f"the data of {last} are on none of the nodes: its last writes may be missing"
 
 
-def still_given_up(given_up: Collection[str], found: Mapping[str, Data], memory: Memory | None) -> set[str]:
+def still_abandoned(
+    abandoned: Collection[str], found: Mapping[str, DataDirectory], last_leader: LastLeader | None
+) -> set[str]:
     """The nodes whose data an operator has abandoned and that have not rejoined since."""
 
     def has_rejoined(name: str) -> bool:
         data = found.get(name)
-        follows = memory and data and not data.primary and data.timeline == memory.timeline
-        return bool(follows or (memory and name == memory.leader))
+        follows = last_leader and data and not data.primary and data.timeline == last_leader.timeline
+        return bool(follows or (last_leader and name == last_leader.leader))
 
-    return {name for name in given_up if not has_rejoined(name)}
+    return {name for name in abandoned if not has_rejoined(name)}
 
 
 @dataclass(slots=True)
 class Survey:
     """The nodes of haop.toml, grouped by the state of their data directories."""
 
-    found: dict[str, Data] = field(default_factory=dict)
+    found: dict[str, DataDirectory] = field(default_factory=dict)
     blank: list[str] = field(default_factory=list)
     silent: list[str] = field(default_factory=list)
     damaged: dict[str, str] = field(default_factory=dict)  # with the reason why they cannot be read
@@ -148,7 +152,7 @@ class Survey:
 
 def survey(nodes: PatroniNodes) -> Survey:
     """Read the data directories of all nodes, one thread per host."""
-    names, read = [node.name for node in nodes.spec.nodes], dict[str, Data | None]()
+    names, read = [node.name for node in nodes.spec.nodes], dict[str, DataDirectory | None]()
     damaged: dict[str, str] = {}
 
     def read_host(host: str) -> None:
@@ -171,18 +175,20 @@ def survey(nodes: PatroniNodes) -> Survey:
     )
 
 
-def _data(nodes: PatroniNodes, name: str) -> Data | None:
+def _data(nodes: PatroniNodes, name: str) -> DataDirectory | None:
     path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
     if not (content := nodes.hosts.containers(name).files.read(name, path)):
         return None
     state = control.parse(content)
     timeline, last, complete = state.timeline, state.checkpoint, state.clean
-    if not state.clean and (record := _RECORD.search(run_beside(nodes, name, _LAST_RECORD))):
+    if not state.clean and (record := _RECORD.search(run_on_volume(nodes, name, _LAST_RECORD))):
         timeline, last, complete = int(record[1]), Lsn.parse(record[2]), record[3] == "CHECKPOINT_SHUTDOWN"
-    return Data(system=state.system, timeline=timeline, last_record=last, primary=not state.standby, complete=complete)
+    return DataDirectory(
+        system=state.system, timeline=timeline, last_record=last, primary=not state.standby, complete=complete
+    )
 
 
-def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
+def run_on_volume(nodes: PatroniNodes, node: str, script: str) -> str:
     """Run a script with the volume of a node, as the user of its server. Returns what it printed."""
     containers = nodes.hosts.containers(node)
     found = containers.inspect(node)
@@ -202,7 +208,7 @@ def run_beside(nodes: PatroniNodes, node: str, script: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class EtcdKeys:
     """A snapshot of the cluster's keys in etcd."""
 
     keys: Mapping[str, str]
@@ -223,13 +229,13 @@ class Stored:
         return {key.removeprefix(_MEMBERS): self.document(key) for key in self.keys if key.startswith(_MEMBERS)}
 
     @property
-    def memory(self) -> Memory | None:
+    def last_leader(self) -> LastLeader | None:
         """The last primary and its synchronous standbys; None if no leader has run since etcd was bootstrapped."""
         if "status" not in self.keys:
             return None
         # An entry of the history has the timeline that ended and, as its fifth field, the node that was promoted.
         last, sync = (self.document("history") or [[0]])[-1], self.document("sync") or {}
-        return Memory(
+        return LastLeader(
             leader=sync.get("leader") or next(iter(last[4:]), None),
             timeline=last[0] + 1,
             synchronous=frozenset(filter(None, (sync.get("sync_standby") or "").split(","))),
@@ -247,10 +253,10 @@ class Stored:
         return json.loads(self.keys.get(key) or "null")
 
 
-def read(nodes: PatroniNodes) -> Stored:
+def read(nodes: PatroniNodes) -> EtcdKeys:
     """Read all keys of the cluster at one revision.
 
     Raises:
         ConnectionFailed: etcd has no quorum.
     """
-    return Stored(client.below(nodes.voters(), nodes.project.tls, nodes.key()))
+    return EtcdKeys(client.read_prefix(nodes.voters(), nodes.project.tls, nodes.key()))

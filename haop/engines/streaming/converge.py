@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from haop.engines import primary_setup
-from haop.engines.base import REJOIN_SECONDS, ignored
+from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.nodes import have_started, verify_replay
 from haop.engines.streaming import recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
@@ -161,7 +161,7 @@ class _Converging:
     def rejoin(self, name: str) -> None:
         with self.progress.step(f"rejoin {name}"):
             try:
-                rejoin(self.members, name, ignored)
+                rejoin(self.members, name, ignore_event)
             except HaopError:
                 if not self.runtime.state(name).needs_rebuild:
                     raise
@@ -170,7 +170,7 @@ class _Converging:
     def set_up_primary(self) -> None:
         """Create what is missing: roles and the slots of the other nodes; set changed passwords."""
         primary = primary_setup.primary_of(self.members)
-        with primary_setup.link_to(self.members, primary) as connection:
+        with primary_setup.connect_to_primary(self.members, primary) as connection:
             connection.execute("SET synchronous_commit = local")
             primary_setup.make_roles(self.members, connection)
             replication.ensure_slots(
@@ -246,7 +246,7 @@ class _Converging:
         standbys = self.nodes - {primary_setup.primary_of(self.members), *self.skipped}
         for name in filter(self.members.data.rebuilding, standbys):
             with self.progress.step(f"complete the rebuild of {name}"):
-                rejoin(self.members, name, ignored)
+                rejoin(self.members, name, ignore_event)
         self.await_unfinished(standbys)
         with self.progress.step(f"wait for every standby to stream{self.skipped_suffix()}"):
             observed = self.await_streaming(standbys)

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
-from haop.engines.base import Note, Rejoining, ignored
+from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.engines.nodes import await_replay
 from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, sync_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
-from haop.engines.streaming.guard_actions import StreamingKeeper
+from haop.engines.streaming.guard_actions import StreamingGuardOperations
 from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
 from haop.errors import Refused
@@ -37,7 +37,7 @@ class StreamingEngine(Members):
     def pause(self, *, on: bool) -> None:
         raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
 
-    def rearrangement(self) -> None:
+    def plan_host_changes(self) -> None:
         return None
 
     def record_hosts(self, *, forget_silent: bool) -> None:
@@ -62,7 +62,7 @@ class StreamingEngine(Members):
         *,
         rolling: bool = False,
         outdated: Collection[str] = (),
-        note: Note = ignored,
+        note: EventCallback = ignore_event,
     ) -> None:
         """Restart in an order in which no standby ever has a lower setting than its primary."""
         waiting = self.pending(outdated)
@@ -90,7 +90,7 @@ class StreamingEngine(Members):
         """The node keeps its old data until the clone is complete."""
         return Rebuild(self, node)
 
-    def begin_again(self, node: str, primary: str) -> None:
+    def activate_restored_data(self, node: str, primary: str) -> None:
         """Mark all other nodes for a rebuild. If haop is killed meanwhile, `haop up` completes the restore."""
         for other in (each.name for each in self.spec.nodes if each.name != node):
             if self.runtime.state(other).state is not State.ABSENT:
@@ -106,9 +106,9 @@ class StreamingEngine(Members):
         return status
 
     @property
-    def keeper(self) -> StreamingKeeper:
+    def guard_operations(self) -> StreamingGuardOperations:
         """A new object on each access; the caller keeps it, because it tracks how long each standby has streamed."""
-        return StreamingKeeper(self)
+        return StreamingGuardOperations(self)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
         status = self.observe()
@@ -127,11 +127,11 @@ class StreamingEngine(Members):
     def seal(self) -> None:
         """Nothing to do: `retire` has fenced the nodes."""
 
-    def unsealable(self) -> str | None:
+    def unsealable_reason(self) -> str | None:
         return None
 
-    def await_last(self, last: Lsn) -> None:
-        move.await_last(self, last)
+    def await_final_record(self, last: Lsn) -> None:
+        move.await_final_record(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         move.take_over(self, last, progress)
@@ -149,7 +149,7 @@ class Rejoin:
         """Whether the node can follow, or is rewound."""
         return rejoin.plan_rejoin(self._members, self._members.observe(), self._node)
 
-    def run(self, progress: Progress, note: Note) -> str:
+    def run(self, progress: Progress, note: EventCallback) -> str:
         """Rejoin. Returns what the node script decided."""
         begun = SYSTEM_CLOCK.now()
         rejoin.rejoin(self._members, self._node, note)
@@ -169,7 +169,7 @@ class Rebuild:
         """A sentence that names the clone's source and the discarded data."""
         return rejoin.plan_rebuild(self._members, self._members.observe(), self._node)
 
-    def run(self, progress: Progress, note: Note) -> str:
+    def run(self, progress: Progress, note: EventCallback) -> str:
         """Rebuild. Returns what the node script decided."""
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.

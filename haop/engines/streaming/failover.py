@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
-from haop.engines.base import ARCHIVED, Note, Promotion, Salvage, ignored
+from haop.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
 from haop.engines.streaming import promotions, recovery, unconfirmed_standbys
 from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
@@ -22,7 +22,7 @@ from haop.project.audit import record
 from haop.system.progress import Progress
 
 # Replaying this much takes longer than salvaging a quarter of it.
-MUCH_BYTES = 256 * 2**20
+LARGE_BACKLOG_BYTES = 256 * 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,13 +88,13 @@ class Failover:
         self._to = to
         self._policy = policy
         self._silent = silent
-        self._note: Note = ignored
+        self._note: EventCallback = ignore_event
 
     @property
     def plan(self) -> Promotion:
         return plan(self._members, self._members.observe(self._silent), self._to, self._policy)
 
-    def run(self, progress: Progress, note: Note) -> Promotion:
+    def run(self, progress: Progress, note: EventCallback) -> Promotion:
         """Fence, salvage, promote, and repoint the other standbys. Returns what was done.
 
         Args:
@@ -118,7 +118,7 @@ class Failover:
             fencing = {name: pool.submit(self._members.data.fence, name) for name in planned.fence}
             with self._members.connected(planned.node) as standby:
                 for name, fence in fencing.items():
-                    promotions.await_certainty(members.data, name, fence, self._note)
+                    promotions.await_fence(members.data, name, fence, self._note)
                 # A primary that only haop could not reach kept writing until it was fenced: compare the standbys again.
                 status = members.observe(self._silent) if len(status.standbys) > 1 else status
                 best, ready = self._most_advanced(status) if len(status.standbys) > 1 else (planned.node, None)
@@ -213,7 +213,9 @@ class Failover:
     def _record_loss(self, done: Promotion) -> None:
         """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
         with suppress(OSError):
-            record(self._members.project, "promotion", "; ".join(done.told), outcome="begun", node=done.node)
+            record(
+                self._members.project, "promotion", "; ".join(done.salvage_summaries), outcome="begun", node=done.node
+            )
 
     def _mark_damaged(self, name: str) -> None:
         """Mark a node that cannot be rewound. If marking fails, the node's rejoin detects the damage."""
@@ -225,7 +227,7 @@ class Failover:
     def _clean_up(self, name: str) -> None:
         """Clean up after the promotion. If that fails, the next failover, the guard or a rejoin cleans up."""
         try:
-            self._members.tidy_promotion(name)
+            self._members.clean_up_promotion(name)
         except (HaopError, OSError) as error:
             self._note(f"cleanup failed: {error}", name)
 
@@ -243,7 +245,7 @@ class Failover:
         if name in self._policy.unconfirmed:
             reasons.append(f"{name} may lack acknowledged writes")
         if reasons:
-            reason = "; ".join([*reasons, *done.told])
+            reason = "; ".join([*reasons, *done.salvage_summaries])
             raise HaopError(f"primary fenced; no standby promoted: {reason}", hint=_hint(name))
 
 
@@ -354,13 +356,13 @@ def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
     assert isinstance(best, Reachable)
     close = [node for node in status.standbys if _lacks_little(node, best)]
     ready = max(close, key=lambda node: node.server.lsn)
-    return ready.name if ready.server.lsn - best.server.lsn > MUCH_BYTES else None
+    return ready.name if ready.server.lsn - best.server.lsn > LARGE_BACKLOG_BYTES else None
 
 
 def _lacks_little(node: Reachable, best: Reachable) -> bool:
     missing_bytes = best.server.wal_end - node.server.wal_end
     is_same_timeline = node.server.timeline == best.server.timeline and not share_timeline_number(node, best)
-    return is_same_timeline and missing_bytes <= MUCH_BYTES // 4
+    return is_same_timeline and missing_bytes <= LARGE_BACKLOG_BYTES // 4
 
 
 def _wal_position(node: Reachable) -> tuple[int, int]:

@@ -118,7 +118,7 @@ def wal_removed(name: str) -> str:
     return f"the primary no longer has the WAL that {name} needs"
 
 
-def from_files(members: Members, name: str) -> str | None:
+def upstream_from_files(members: Members, name: str) -> str | None:
     """The upstream of a running standby that refuses connections; None if unknown, or about to change.
 
     Such a standby may wait for the WAL that makes it consistent, and its upstream may not have that WAL.
@@ -167,7 +167,7 @@ def is_stuck(members: Members, status: ClusterStatus, name: str) -> bool:
     node = status.node(name)
     if not status.primary or isinstance(node, Reachable) or not should_follow(node):
         return False
-    followed = from_files(members, name)
+    followed = upstream_from_files(members, name)
     if followed == status.primary.name:
         return needs_lost_wal(members, name, followed)
     return followed is not None
@@ -180,5 +180,5 @@ def should_follow(node: NodeStatus) -> bool:
 
 def name_at(members: Members, address: Endpoint) -> str:
     """The name of the node with that peer address; `host:port` if no node has it."""
-    addresses = members.places().items()
+    addresses = members.peer_endpoints().items()
     return next((name for name, each in addresses if each == address), f"{address.host}:{address.port}")

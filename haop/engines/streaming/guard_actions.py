@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
-from haop.engines.base import Examined, Note, Promotion
+from haop.engines.base import DiskState, EventCallback, Promotion
 from haop.engines.streaming import discarded_wal, following, recovery, unconfirmed_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.following import restart_as_standby
@@ -22,8 +22,8 @@ from haop.project import guard_hold, intent
 from haop.system.progress import UNSEEN
 
 
-class StreamingKeeper:
-    """Implements `Keeper`."""
+class StreamingGuardOperations:
+    """Implements `GuardOperations`."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
@@ -34,7 +34,7 @@ class StreamingKeeper:
         unconfirmed_standbys.reserve(self._members.project)
         self._members.promotions.reserve()
 
-    def stand_by(self, node: str, *, candidate: bool) -> None:
+    def keep_spare_session(self, node: str, *, candidate: bool) -> None:
         """On a busy machine a login takes a second. Without a spare session, the failover opens a new one."""
         members, endpoint = self._members, self._members.runtime.endpoint(node)
         if not candidate:
@@ -43,16 +43,18 @@ class StreamingKeeper:
         with suppress(HaopError):
             members.sessions.prepare(endpoint, members.accounts.admin, _warm_up)
 
-    def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> Examined:
+    def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> DiskState:
         """For a standby that does not answer, also read its upstream and whether that has lost WAL that it needs."""
         members, role = self._members, self._members.role_on_disk(node)
-        follows = following.from_files(members, node) if silent and role is not Role.PRIMARY else None
-        lacks = (
-            primary is not None and follows == primary[0] and following.seems_to_need_lost_wal(members, node, *primary)
+        upstream = following.upstream_from_files(members, node) if silent and role is not Role.PRIMARY else None
+        needs_lost_wal = (
+            primary is not None and upstream == primary[0] and following.seems_to_need_lost_wal(members, node, *primary)
         )
-        return Examined(role=role, rejoining=members.data.rejoining(node), follows=follows, lacks=lacks)
+        return DiskState(
+            role=role, rejoining=members.data.rejoining(node), upstream=upstream, needs_lost_wal=needs_lost_wal
+        )
 
-    def fail_over(self, note: Note, *, silent: frozenset[str], certain: bool) -> Promotion:
+    def fail_over(self, note: EventCallback, *, silent: frozenset[str], certain: bool) -> Promotion:
         """Like `haop failover`."""
         members, policy = self._members, PromotionPolicy.of(self._members)
         if not certain:
@@ -84,20 +86,20 @@ class StreamingKeeper:
             raise HaopError("cannot tell which node may be primary", hint="haop status")
         return fenced
 
-    def bring_back(self, node: str) -> str | None:
+    def start_rejoin(self, node: str) -> str | None:
         """Replaces the node's data by a clone only if `haop.toml` allows it."""
         return start_rejoin(self._members, node, rebuild=self._members.spec.guard.rebuild)
 
-    def settle_in(self, node: str, since: datetime) -> str:
+    def finish_rejoin(self, node: str, since: datetime) -> str:
         """The slots of a former primary would retain WAL for ever."""
         self._members.drop_slots_of_standby(node)
         return self._members.last_decision(node, since) + discarded_wal.collect(self._members)
 
-    def tidy(self, primary: str) -> str:
+    def finish_promotion(self, primary: str) -> str:
         """Restore `restore_command`, complete the record of the promotion, create the slots."""
         members = self._members
         with members.sessions.kept():
-            members.tidy_promotion(primary)
+            members.clean_up_promotion(primary)
             members.promotions.settle(primary)
             with members.connected(primary) as connection:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
@@ -109,7 +111,7 @@ class StreamingKeeper:
             self._members.observe(silent), time.monotonic(), unconfirmed_seconds=unconfirmed_seconds
         )
 
-    def system(self, node: str) -> str:
+    def system_identifier(self, node: str) -> str:
         """Read from the node's control file."""
         try:
             return control.parse(self._members.data.read(node, control.PATH) or b"").system
@@ -124,7 +126,7 @@ def _warm_up(session: BoundedConnection) -> None:
 
 
 def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
-    """Start the node: in its last role if there is no primary; else as a standby that follows, is rewound, or cloned.
+    """Start the node: in its last role if there is no primary; else as a standby that upstream, is rewound, or cloned.
 
     Args:
         members: of the cluster.

@@ -10,7 +10,7 @@ from datetime import datetime
 from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
 
-from haop.engines.base import Note
+from haop.engines.base import EventCallback
 from haop.engines.nodes import Nodes
 from haop.engines.streaming import promotions, unconfirmed_standbys
 from haop.engines.streaming.archive import ArchivedWal
@@ -85,7 +85,7 @@ class Members(Nodes):
                 self.spec,
                 node,
                 self.secrets,
-                self.places(),
+                self.peer_endpoints(),
                 self._tls if self.runtime.tls else None,
                 unattended=self.spec.deployment.in_containers,
             )
@@ -133,14 +133,14 @@ class Members(Nodes):
         """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
         return self.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
 
-    def tidy_promotion(self, name: str) -> None:
+    def clean_up_promotion(self, name: str) -> None:
         """Remove the WAL that a node was given for a promotion, and restore its settings. Safe to repeat."""
         with self.connected(name) as connection:
             replication.put_back(connection)
             replication.fill_histories(connection)
         self.data.take_back(name)
 
-    def promote(self, connection: BoundedConnection, status: ClusterStatus, name: str, note: Note) -> None:
+    def promote(self, connection: BoundedConnection, status: ClusterStatus, name: str, note: EventCallback) -> None:
         """Promote the standby of this connection, and create a slot for each other node. Every other primary is fenced.
 
         With durability sync, its commits wait for the other standbys from the first one on; if there are none, commits
@@ -151,7 +151,7 @@ class Members(Nodes):
             HaopError: it is not primary; or the record of unconfirmed standbys cannot be written, and nothing was
                 changed.
         """
-        promotions.require(self.data, self.spec, name)
+        promotions.enforce_fences(self.data, self.spec, name)
         highest = self.promotions.highest_timeline(status)
         # Whether every acknowledged write so far is in the archive.
         archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(self.project)
@@ -180,7 +180,7 @@ class Members(Nodes):
                 raise  # the new primary has exited
             note(f"slots not created: {error.message}", name)  # the promotion is done; they are created later
 
-    def repoint_standbys(self, status: ClusterStatus, primary: str, note: Note) -> None:
+    def repoint_standbys(self, status: ClusterStatus, primary: str, note: EventCallback) -> None:
         """Make the other standbys follow the new primary. A standby that does not follow now is repointed later.
 
         A standby whose timeline is not in the history of the primary is left alone: its WAL receiver would request a
@@ -197,7 +197,7 @@ class Members(Nodes):
                 except (HaopError, OSError) as error:
                     note(f"does not follow {primary} yet: {error}", standby.name)
 
-    def _end_recovery(self, connection: BoundedConnection, name: str, note: Note) -> None:
+    def _end_recovery(self, connection: BoundedConnection, name: str, note: EventCallback) -> None:
         """Promote, and wait until all WAL is replayed; terminate the sessions that block replay."""
         grace_until = SYSTEM_CLOCK.monotonic() + _USUAL_PROMOTION_SECONDS
 

@@ -1,6 +1,6 @@
 """`haop move` on a streaming cluster: retire it for another cluster, or take over from that cluster again."""
 
-from haop.engines.base import ignored
+from haop.engines.base import ignore_event
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
@@ -60,7 +60,7 @@ def _start(members: Members, name: str, progress: Progress) -> None:
     members.runtime.start(services[name])
 
 
-def await_last(members: Members, last: Lsn) -> None:
+def await_final_record(members: Members, last: Lsn) -> None:
     """Wait until the standby has received the WAL record at `last`.
 
     Raises:
@@ -92,14 +92,14 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
         )
         if members.observe().primary:
             return  # it had not followed the other cluster yet
-    await_last(members, last)
+    await_final_record(members, last)
     name = _running_standby(members)
     assert name, "it has just answered"
     with (
         progress.step(f"promote {name}"),
         connected(members.runtime.endpoint(name), members.accounts.admin) as connection,
     ):
-        members.promote(connection, members.observe(), name, ignored)
+        members.promote(connection, members.observe(), name, ignore_event)
 
 
 def _running_standby(members: Members) -> str | None:

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from haop.engines.base import Note
+from haop.engines.base import EventCallback
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.status import ClusterStatus
@@ -126,7 +126,7 @@ class Promotions:
             _LOG.warning("cannot write %s: %s", path, error.strerror)
 
 
-def await_certainty(data: Data, name: str, fence: Future[None], note: Note) -> None:
+def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback) -> None:
     """Wait until a node can no longer accept writes. Its runtime may complete the fence later.
 
     Args:
@@ -154,7 +154,7 @@ def await_certainty(data: Data, name: str, fence: Future[None], note: Note) -> N
     note("fenced", name)
 
 
-def require(data: Data, spec: ClusterSpec, candidate: str) -> None:
+def enforce_fences(data: Data, spec: ClusterSpec, candidate: str) -> None:
     """Kill every server that runs on the data of a fenced node.
 
     Raises:

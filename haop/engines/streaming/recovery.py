@@ -58,7 +58,7 @@ def repoint_standbys(members: Members) -> None:
             if not isinstance(node, Reachable):
                 following.follow_primary(members, status, node.name)
         for standby in status.standbys:
-            members.tidy_promotion(standby.name)
+            members.clean_up_promotion(standby.name)
             if not status.streams(standby.name) and not status.diverged(standby):
                 members.repoint(standby.name, primary.name)
 

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from haop.engines.base import REJOIN_SECONDS, Note, Rejoining
+from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
 from haop.engines.streaming.following import await_streaming, restart_as_standby, wal_removed
 from haop.engines.streaming.members import Members
 from haop.errors import ConnectionFailed, HaopError, Refused
@@ -22,7 +22,7 @@ _EXITED = {State.STOPPED, State.ABSENT}
 _REPORT_SECONDS = 1.0
 
 
-def rejoin(members: Members, node: str, note: Note) -> None:
+def rejoin(members: Members, node: str, note: EventCallback) -> None:
     """Follow the primary if possible, else rewind: the node script decides. Completes a rebuild that was begun."""
     if members.data.rebuilding(node):
         Rebuild(members, node).run(note, lambda _: None)
@@ -122,7 +122,7 @@ class Rebuild:
         self._runtime = members.runtime
         self._node = node
 
-    def run(self, note: Note, report: Callable[[str], None]) -> None:
+    def run(self, note: EventCallback, report: Callable[[str], None]) -> None:
         """Clone, however long that takes, then wait until the node streams.
 
         Args:

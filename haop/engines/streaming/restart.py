@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from haop.engines.base import REJOIN_SECONDS, Note, ignored
+from haop.engines.base import REJOIN_SECONDS, EventCallback, ignore_event
 from haop.engines.nodes import verify_replay
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, stop_cleanly
@@ -46,7 +46,7 @@ def unblock(members: Members, progress: Progress) -> None:
             _restart(members, standby.name, progress)
 
 
-def in_place(members: Members, name: str, progress: Progress, note: Note) -> None:
+def in_place(members: Members, name: str, progress: Progress, note: EventCallback) -> None:
     """Restart a node. A restart of the primary is an outage: no standby takes over.
 
     Raises:
@@ -64,7 +64,7 @@ def in_place(members: Members, name: str, progress: Progress, note: Note) -> Non
     _restart(members, name, progress, note)
 
 
-def all_in_place(members: Members, progress: Progress, note: Note) -> None:
+def all_in_place(members: Members, progress: Progress, note: EventCallback) -> None:
     """Restart every node: the standbys first, or the primary first if a setting must be lowered there first."""
     primary, observed = _primary(members), members.observe()
     standbys = [node.name for node in observed.standbys]
@@ -77,7 +77,9 @@ def all_in_place(members: Members, progress: Progress, note: Note) -> None:
         _lower(members, progress, note)
 
 
-def rolling(members: Members, progress: Progress, waiting: Restarts, only: frozenset[str] | None, note: Note) -> None:
+def rolling(
+    members: Members, progress: Progress, waiting: Restarts, only: frozenset[str] | None, note: EventCallback
+) -> None:
     """Restart the standbys, switch over, restart the old primary; then lower settings, on the primary first.
 
     Args:
@@ -94,7 +96,7 @@ def rolling(members: Members, progress: Progress, waiting: Restarts, only: froze
         _lower(members, progress, note)
 
 
-def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str], note: Note) -> None:
+def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str], note: EventCallback) -> None:
     """Restart delayed standbys last: they may then not stream for hours, and a switchover needs all to stream."""
     observed = members.observe()
     first = [node.name for node in observed.replaying or observed.standbys]
@@ -109,7 +111,7 @@ def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str]
             _restart(members, standby.name, progress)
 
 
-def _lower(members: Members, progress: Progress, note: Note) -> None:
+def _lower(members: Members, progress: Progress, note: EventCallback) -> None:
     """Apply lowered settings: a standby may have a lower value only after it has replayed the primary's change.
 
     A delayed standby is not restarted now.
@@ -128,7 +130,7 @@ def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
     verify_replay(members, await_streaming(members, standbys, REJOIN_SECONDS))
 
 
-def _restart(members: Members, name: str, progress: Progress, note: Note = ignored) -> None:
+def _restart(members: Members, name: str, progress: Progress, note: EventCallback = ignore_event) -> None:
     observed = members.observe()
     node = observed.node(name)
     if not members.may_be_primary(name):

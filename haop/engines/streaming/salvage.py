@@ -51,7 +51,7 @@ def salvage_wal(
 
     Returns:
         What was replayed, and what is missing. It raises only if the standby does not answer. Then the standby may
-        still have borrowed WAL files; see `Members.tidy_promotion`.
+        still have borrowed WAL files; see `Members.clean_up_promotion`.
     """
     began = SYSTEM_CLOCK.monotonic()
     at = replication.advance(connection)

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cached_property, partial
 
-from haop.engines.base import REJOIN_SECONDS, Note, Switch, ignored
+from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch, ignore_event
 from haop.engines.nodes import choose
 from haop.engines.streaming import promotions, recovery, sync_standbys
 from haop.engines.streaming.following import await_streaming
@@ -22,7 +22,7 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 # The primary stops once the standby lags by at most this much: clients wait while the rest is replayed.
-NEAR_BYTES = 16 * 2**20
+MAX_LAG_BYTES = 16 * 2**20
 CATCH_UP_SECONDS = 60.0
 _STOP_SECONDS = 30
 _LAST_BYTES_SECONDS = 10.0
@@ -35,14 +35,14 @@ class Switchover:
         self._members = members
         self._runtime = members.runtime
         self._to = to
-        self._on_event: Note = ignored
+        self._on_event: EventCallback = ignore_event
         self._stopping = self._promoting = False
 
     @cached_property
     def plan(self) -> Switch:
         return choose(self._members.observe(), self._to)
 
-    def run(self, progress: Progress, note: Note) -> tuple[str, ...]:
+    def run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         """Switch over, and make the old primary a standby. Returns a sentence for each standby not streaming yet.
 
         Raises:
@@ -53,7 +53,7 @@ class Switchover:
             outcome.detail = str(self.plan)
             return self._run(progress, note)
 
-    def _run(self, progress: Progress, note: Note) -> tuple[str, ...]:
+    def _run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         members, project = self._members, self._members.project
         with progress.step(f"checkpoint; {self.plan.new} catches up"):
             self.catch_up()
@@ -122,13 +122,13 @@ class Switchover:
                     pause=0.002,
                     waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",
                 )
-                promotions.await_certainty(data, old, fence, self._note)
+                promotions.await_fence(data, old, fence, self._note)
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)
         except HaopError as error:
-            raise HaopError(f"switchover to {self.plan.new} failed: {error.message}", hint=self._put_back()) from error
+            raise HaopError(f"switchover to {self.plan.new} failed: {error.message}", hint=self._roll_back()) from error
         except BaseException:
-            self._put_back()
+            self._roll_back()
             raise
         self._members.repoint_standbys(status, self.plan.new, self._note)
 
@@ -142,7 +142,7 @@ class Switchover:
         if not isinstance(node, Reachable):
             raise HaopError(f"{self.plan.new} does not answer: {node.reason}", hint="nothing was changed; haop status")
         lag = status.lag_bytes(node)
-        return status.streams(self.plan.new) and lag is not None and lag <= NEAR_BYTES
+        return status.streams(self.plan.new) and lag is not None and lag <= MAX_LAG_BYTES
 
     def _require_end_at(self, last: Lsn) -> None:
         """Check that the fenced primary has written no WAL since it stopped: it may have been started again."""
@@ -155,7 +155,7 @@ class Switchover:
             raise HaopError(f"{self.plan.old} did not stop cleanly within {_STOP_SECONDS} s and was killed")
         return last
 
-    def _put_back(self) -> str:
+    def _roll_back(self) -> str:
         """Reinstate the old primary, unless the standby was promoted. Returns the hint: which node is primary now."""
         if not self._stopping:
             return "nothing was changed; haop status"

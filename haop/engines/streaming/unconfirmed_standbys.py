@@ -19,7 +19,7 @@ from haop.system.clock import SYSTEM_CLOCK
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Behind:
+class Unconfirmed:
     """A standby that did not confirm all acknowledged writes, or may not have."""
 
     since: str | None = None  # ISO 8601, UTC; None: unknown
@@ -28,19 +28,19 @@ class Behind:
     lsn: Lsn | None = None
 
 
-def dispensable(behind: Mapping[str, Behind], timeline: int, reach: Lsn) -> frozenset[str]:
+def dispensable(unconfirmed: Mapping[str, Unconfirmed], timeline: int, reach: Lsn) -> frozenset[str]:
     """The standbys that need not answer before a node with WAL up to `reach` is promoted without loss.
 
     A synchronous standby must answer, and have no more WAL than that node. A standby that is no longer synchronous has
     confirmed nothing past the position that the primary had when it was removed.
 
-    >>> gone = {"db2": Behind(timeline=1, lsn=Lsn(5)), "db3": Behind()}
+    >>> gone = {"db2": Unconfirmed(timeline=1, lsn=Lsn(5)), "db3": Unconfirmed()}
     >>> sorted(dispensable(gone, 1, Lsn(5))), sorted(dispensable(gone, 1, Lsn(4)))
     (['db2'], [])
     """
     return frozenset(
         name
-        for name, standby in behind.items()
+        for name, standby in unconfirmed.items()
         if standby.timeline is not None
         and standby.lsn is not None
         and timeline >= standby.timeline
@@ -53,13 +53,13 @@ def names(project: Project) -> frozenset[str]:
     return frozenset(read(project))
 
 
-def read(project: Project) -> Mapping[str, Behind]:
+def read(project: Project) -> Mapping[str, Unconfirmed]:
     """The unconfirmed standbys, each with the time and the position at which the primary stopped waiting for it."""
     if not project.spec.synchronous:
         return {}
     record = _read(project)
     names = [*(node.name for node in project.spec.nodes), *([ARCHIVE] if project.spec.zero_loss else [])]
-    return {name: record.behind.get(name, Behind()) for name in names if name not in record.confirmed}
+    return {name: record.unconfirmed.get(name, Unconfirmed()) for name in names if name not in record.confirmed}
 
 
 def add(project: Project, names: Collection[str]) -> None:
@@ -70,8 +70,8 @@ def add(project: Project, names: Collection[str]) -> None:
     """
     record = _read(project)
     now = _now()
-    added = {name: Behind(since=record.behind.get(name, Behind(since=now)).since) for name in names}
-    _write(project, _Record(record.confirmed - {*names}, {**record.behind, **added}))
+    added = {name: Unconfirmed(since=record.unconfirmed.get(name, Unconfirmed(since=now)).since) for name in names}
+    _write(project, _Record(record.confirmed - {*names}, {**record.unconfirmed, **added}))
 
 
 def bound(project: Project, names: Collection[str], timeline: int, lsn: Lsn) -> None:
@@ -82,11 +82,11 @@ def bound(project: Project, names: Collection[str], timeline: int, lsn: Lsn) -> 
     """
     record = _read(project)
     bounded = {
-        name: replace(record.behind.get(name, Behind()), timeline=timeline, lsn=lsn)
+        name: replace(record.unconfirmed.get(name, Unconfirmed()), timeline=timeline, lsn=lsn)
         for name in names
         if name not in record.confirmed
     }
-    _write(project, _Record(record.confirmed, {**record.behind, **bounded}))
+    _write(project, _Record(record.confirmed, {**record.unconfirmed, **bounded}))
 
 
 def remove(project: Project, names: Collection[str]) -> None:
@@ -98,7 +98,7 @@ def remove(project: Project, names: Collection[str]) -> None:
     record = _read(project)
     if record.confirmed >= {*names}:
         return
-    left = {name: each for name, each in record.behind.items() if name not in names}
+    left = {name: each for name, each in record.unconfirmed.items() if name not in names}
     _write(project, _Record(record.confirmed | {*names}, left))
 
 
@@ -129,8 +129,8 @@ def promoting(project: Project, node: str, *, archived: bool = False) -> None:
     if not project.spec.synchronous:
         forget(project)
         return
-    others = {each.name: Behind(since=_now()) for each in project.spec.nodes if each.name != node}
-    kept = {name: each for name, each in record.behind.items() if name == node}
+    others = {each.name: Unconfirmed(since=_now()) for each in project.spec.nodes if each.name != node}
+    kept = {name: each for name, each in record.unconfirmed.items() if name == node}
     try:
         _write(project, _Record(record.confirmed & {node, *([ARCHIVE] if archived else [])}, {**others, **kept}))
     except HaopError:
@@ -166,7 +166,7 @@ def reserve(project: Project) -> None:
 @dataclass(frozen=True, slots=True)
 class _Record:
     confirmed: frozenset[str]
-    behind: Mapping[str, Behind]
+    unconfirmed: Mapping[str, Unconfirmed]
 
 
 def _path(project: Project) -> Path:
@@ -182,14 +182,14 @@ def _read(project: Project) -> _Record:
         document = json.loads(_path(project).read_text(encoding="utf-8"))
         return _Record(
             frozenset(map(str, document["confirmed"])),
-            {str(name): _behind(**each) for name, each in document["behind"].items()},
+            {str(name): _parse_entry(**each) for name, each in document["behind"].items()},
         )
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
         return _Record(frozenset(), {})
 
 
-def _behind(since: str | None, timeline: int | None, lsn: str | None) -> Behind:
-    return Behind(since=since, timeline=timeline, lsn=Lsn.parse(lsn) if lsn else None)
+def _parse_entry(since: str | None, timeline: int | None, lsn: str | None) -> Unconfirmed:
+    return Unconfirmed(since=since, timeline=timeline, lsn=Lsn.parse(lsn) if lsn else None)
 
 
 def _write(project: Project, record: _Record) -> None:
@@ -199,7 +199,7 @@ def _write(project: Project, record: _Record) -> None:
         "confirmed": sorted(record.confirmed),
         "behind": {
             name: {"since": each.since, "timeline": each.timeline, "lsn": str(each.lsn) if each.lsn else None}
-            for name, each in sorted(record.behind.items())
+            for name, each in sorted(record.unconfirmed.items())
         },
     }
     try:
