@@ -228,7 +228,7 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     make = "; ".join(f"CREATE TABLE many.t{number} AS SELECT {number} AS a" for number in range(100))
     support.sql(shop, primary, f"CREATE SCHEMA many; {make}", database="shop")
     with connected(shop.runtime.endpoint(primary), replace(shop.accounts.admin, database="shop")) as link:
-        link.execute(query("pinned"))
+        link.execute(query("check/pinned"))
         statement = compare.reading(compare.listed(link), contents=False)
         plan = [line for (line,) in link.execute(sql.SQL("EXPLAIN ") + statement)]
     assert sum("Seq Scan" in line for line in plan) == 100
