@@ -1,1 +1,5 @@
-"""`haop adopt`: an existing container becomes a cluster. `plan` decides, `adopt` does it, `undo` takes it back."""
+"""`haop adopt`: turns an existing PostgreSQL container into a cluster.
+
+Begin with `plan.py`, which inspects the container and builds the plan from `problems.py` and `rules.py`. `adopt.py`
+executes the plan, and `undo.py` reverts it.
+"""

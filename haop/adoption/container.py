@@ -26,10 +26,12 @@ _STOP_SECONDS = 600
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
 _SHARED_NETWORKS = {"bridge", "host", "none"}
 
-_ASK, _MOVE, _MOVE_BACK = (
+_RUN_SQL, _MOVE, _MOVE_BACK = (
     (Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh", "move_back.sh")
 )
-_UNLOGGED = "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
+_DISABLE_LOGGING = (
+    "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
+)
 # These override settings of the server, the database or the role that could make a session fail.
 _OPTIONS = {"PGOPTIONS": session.options(session.superuser(15))}
 
@@ -41,34 +43,42 @@ _START_SECONDS = 600.0  # an image may have to be pulled or built
 
 
 class Foreign:
-    """Reads one container through Docker, and changes as little of it as possible."""
+    """Docker and SQL operations on a container that haop did not create; they change as little as possible."""
 
     def __init__(self, client: docker.APIClient) -> None:
         self._client = client
 
-    def find(self, word: str, folder: Path | None = None) -> OldContainer:
-        """Find a container by its name or ID, its Compose service, or its volume; first the service of that folder.
+    def find(self, reference: str, folder: Path | None = None) -> OldContainer:
+        """Find a container by name, ID, Compose service or volume. A service of the project in `folder` wins.
 
         Raises:
             Refused: no container matches, or several do.
         """
         with translated("list containers"):
             listed: list[dict[str, Any]] = self._client.containers(all=True)
-        named = [c for c in listed if f"/{word}" in c["Names"] or (len(word) >= 12 and c["Id"].startswith(word))]
-        serving = [c for c in listed if c["Labels"].get(_SERVICE) == word and c["Labels"].get(_ONEOFF) != "True"]
-        here = [c for c in serving if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()]
-        found = here or named or serving or users(self._client, word, stopped=True)
+        named = [
+            c
+            for c in listed
+            if f"/{reference}" in c["Names"] or (len(reference) >= 12 and c["Id"].startswith(reference))
+        ]
+        of_service = [
+            c for c in listed if c["Labels"].get(_SERVICE) == reference and c["Labels"].get(_ONEOFF) != "True"
+        ]
+        in_folder = [
+            c for c in of_service if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()
+        ]
+        found = in_folder or named or of_service or users(self._client, reference, stopped=True)
         if len(found) != 1:
             names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
             if found:
                 hint = "for a service, change to the folder of its (first) Compose file; else name one container"
-                raise Refused(f"several containers match '{word}': {names}", hint=hint)
+                raise Refused(f"several containers match '{reference}': {names}", hint=hint)
             hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
-            raise Refused(f"there is no container '{word}'", hint=hint)
-        with translated(f"inspect {word}"):
-            return self._described(self._client.inspect_container(found[0]["Id"]))
+            raise Refused(f"there is no container '{reference}'", hint=hint)
+        with translated(f"inspect {reference}"):
+            return self._describe(self._client.inspect_container(found[0]["Id"]))
 
-    def _described(self, found: Mapping[str, Any]) -> OldContainer:
+    def _describe(self, found: Mapping[str, Any]) -> OldContainer:
         config, host, labels = found["Config"], found["HostConfig"], found["Config"]["Labels"] or {}
         environment = dict(entry.partition("=")[::2] for entry in config["Env"] or [])
         mounts = tuple(
@@ -100,7 +110,7 @@ class Foreign:
             limits=_limits(host),
             neighbours=_names(neighbours),
             dumpers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
-            sharers=self._sharers(found["Id"], mounts, environment.get("PGDATA", "")),
+            sharers=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
         )
 
     def ask(self, old: OldContainer, query: str) -> OldServer:
@@ -125,17 +135,17 @@ class Foreign:
         """Set passwords of roles in the running server.
 
         Args:
-            old: its container.
+            old: the server's container.
             roles: name, whether to create it as a superuser if missing, SCRAM verifier. Names are quoted here.
         """
-        lines, variables = [_UNLOGGED], {}
-        for number, (name, container, verifier) in enumerate(roles):
+        lines, variables = [_DISABLE_LOGGING], {}
+        for number, (name, create, verifier) in enumerate(roles):
             variables[f"HAOP_VERIFIER_{number}"] = verifier
             quoted = name.replace('"', '""')
             lines.append(f"\\getenv verifier HAOP_VERIFIER_{number}")
-            if container:
+            if create:
                 lines.append(_CREATE_POSTGRES)
-            rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if container else "LOGIN"
+            rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if create else "LOGIN"
             lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
         self._sql(old, "\n".join(lines), variables | _OPTIONS)
 
@@ -143,29 +153,31 @@ class Foreign:
         """Create haop's roles in the running server, so that the endpoint can log in as soon as a node runs.
 
         Args:
-            old: its container.
-            query: roles.sql.
-            roles: purpose to name and SCRAM verifier.
+            old: the server's container.
+            query: the text of roles.sql.
+            roles: the name and SCRAM verifier of each role, by purpose.
         """
         settings = {"adopted": "on"}
         for purpose, (name, verifier) in roles.items():
             settings |= {purpose: name, f"{purpose}_verifier": verifier}
-        lines = ["\\connect postgres", _UNLOGGED]
+        lines = ["\\connect postgres", _DISABLE_LOGGING]
         for key in settings:
             lines += [f"\\getenv value HAOP_{key.upper()}", f"SELECT FROM set_config('haop.{key}', :'value', false);"]
         variables = {f"HAOP_{key.upper()}": value for key, value in settings.items()}
         self._sql(old, "\n".join([*lines, query]), variables | _OPTIONS)
 
-    def drop_roles(self, old: OldContainer, own: Sequence[str], superuser: str | None) -> None:
-        """Drop haop's roles, and the superuser that it has made; one that has objects in another database stays."""
+    def drop_roles(self, old: OldContainer, own_names: Sequence[str], superuser: str | None) -> None:
+        """Drop haop's roles and the superuser that haop created. A role with objects in another database stays."""
         lines = ["\\connect postgres", "\\set ON_ERROR_STOP off"]
-        for number in range(len(own)):
+        for number in range(len(own_names)):
             lines += [
                 f"\\getenv role HAOP_ROLE_{number}",
                 'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
             ]
         lines += [f'DROP ROLE "{superuser}";'] if superuser else []
-        self._sql(old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own)} | _OPTIONS)
+        self._sql(
+            old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | _OPTIONS
+        )
 
     def remove_volume(self, name: str) -> None:
         """Remove a volume, unless it is missing or in use."""
@@ -173,23 +185,23 @@ class Foreign:
             self._client.remove_volume(name)
 
     def checkpoint(self, old: OldContainer) -> None:
-        """Write what has changed, while clients still work: the shutdown then has little left to write."""
-        self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second has what was changed during the first
+        """Write a checkpoint while clients still work, so that the shutdown checkpoint is short."""
+        self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second flushes changes made during the first
 
     def tag(self, old: OldContainer, name: str) -> None:
-        """Give the image that runs another name."""
+        """Tag the image that the container runs."""
         repository, _, tag = name.partition(":")
         with translated(f"tag the image of {old.name}"):
             self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
 
     def stop(self, container: str) -> None:
-        """Stop the container cleanly and disable its restarts, if it still exists: haop changes nothing else of it."""
+        """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes."""
         with translated("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
             self._client.stop(container, timeout=_STOP_SECONDS)
 
     def start(self, container: str, restart: str) -> None:
-        """Start it again, with its former restart policy."""
+        """Start the container with its former restart policy."""
         name, _, count = restart.partition(":")
         with translated("start the container"):
             policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
@@ -202,8 +214,8 @@ class Foreign:
         Raises:
             HaopError: another container uses the volume, or the server was not shut down cleanly.
         """
-        working = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
-        if others := [c["Names"][0].lstrip("/") for c in working]:
+        foreign_users = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
+        if others := [c["Names"][0].lstrip("/") for c in foreign_users]:
             raise HaopError(
                 f"container {', '.join(others)} uses {taken.volume}", hint="stop it, then run haop adopt again"
             )
@@ -213,11 +225,11 @@ class Foreign:
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
 
     def move_back(self, image: str, taken: Taken, slots: Sequence[str]) -> None:
-        """Give the data directory of a primary that was shut down its former place and settings, without these slots.
+        """Restore the former path and settings of a stopped primary's data directory, and drop these slots.
 
         Raises:
-            Refused: it is not such a one.
-            HaopError: it failed; call it again.
+            Refused: the volume has no data directory of a primary that was shut down cleanly.
+            HaopError: the move failed; it can be retried.
         """
         code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
         if code:
@@ -225,7 +237,7 @@ class Foreign:
             raise kind(f"cannot give back {taken.volume}: {output}", hint="run it again: haop adopt --undo")
 
     def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
-        """Run a script in a temporary container that mounts only this volume; its exit code and last lines."""
+        """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
         with translated(f"move the data in {taken.volume}"):
             helper = self._client.create_container(
@@ -253,7 +265,7 @@ class Foreign:
 
     def _sql(self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None) -> str:
         environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
-        return self._shell(old.id, _ASK, "postgres", {**environment, **(variables or {})})
+        return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})})
 
     def _shell(self, container: str, script: str, user: str, variables: Mapping[str, str] | None = None) -> str:
         with translated("run a program in the container"):
@@ -292,15 +304,15 @@ class Foreign:
                     listed |= {c["Id"]: c for c in self._client.containers(filters={"network": network})}
         return [each for key, each in listed.items() if key != found["Id"]]
 
-    def _sharers(self, own: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
+    def _volume_users(self, own_id: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
         taken = Taken.of(mounts, data, 15) if data else None
-        others = [c for c in users(self._client, taken.volume) if c["Id"] != own] if taken else []
+        others = [c for c in users(self._client, taken.volume) if c["Id"] != own_id] if taken else []
         return tuple(sorted(c["Names"][0].lstrip("/") for c in others))
 
 
 @contextmanager
 def foreign() -> Iterator[Foreign]:
-    """A connection to Docker for this block."""
+    """Connect to Docker for the duration of the block."""
     with closing(connect()) as client:
         yield Foreign(client)
 
@@ -344,23 +356,23 @@ def _published(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
 
 
 def service(project: ComposeProject, name: str) -> dict[str, Any]:
-    """What all files of the project together say about a service.
+    """The merged configuration of a service, from all Compose files of the project.
 
     Raises:
-        CommandFailed: Compose cannot read them, or they have no such service.
+        CommandFailed: Compose cannot read the files, or they have no such service.
     """
     found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", name))["services"][name]
     return found
 
 
 def start(project: ComposeProject, name: str) -> None:
-    """Create the container of one service anew if its files have changed, and start it."""
+    """Start one service; Compose recreates its container if the configuration has changed."""
     _compose(project, "up", "--detach", "--no-deps", name)
 
 
 def _compose(project: ComposeProject, *arguments: str) -> str:
     options = ["--project-name", project.name, "--project-directory", project.folder]
-    options += [word for file in project.env_files for word in ("--env-file", file)]
-    options += [word for file in project.files for word in ("--file", file)]
+    options += [reference for file in project.env_files for reference in ("--env-file", file)]
+    options += [reference for file in project.files for reference in ("--file", file)]
     argv = ("docker", "compose", *options, *arguments)
     return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_START_SECONDS).stdout

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Undoes move.sh. After an interruption, run it again. PG_VERSION is moved last: without it no server starts there.
-# BEFORE and AFTER are relative to /volume; NOTE is the file that move.sh has left; SLOTS are those of the cluster.
+# BEFORE and AFTER are relative to /volume; NOTE is the file that move.sh has left; SLOTS are the cluster's slots.
 set -eu
 cd /volume
 if [ -s "$AFTER/PG_VERSION" ] && [ -e "$AFTER.adopted.conf" ]; then

@@ -1,7 +1,7 @@
 """The lines that make the endpoint a service of the application's Compose project.
 
 They go into a new override file. If Compose would not read a new one, they are appended to the last of the user's
-files as a YAML document of their own, which Compose merges like another file: no line of the user changes.
+files as a YAML document of their own, which Compose merges like another file. The user's lines are unchanged.
 """
 
 import os
@@ -20,19 +20,19 @@ from haop.system import state_file
 _BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
 _LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_NAMES_FILES = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
+_SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
 
 
 def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder: Path, cluster: str) -> Override:
-    """The lines and their file.
+    """Render the override, and choose the file that it goes into.
 
     Args:
         old: the container of a Compose service.
-        server: its server.
-        config: what the project's files say about that service.
-        folder: of the new haop project.
-        cluster: its name.
+        server: the server in that container.
+        config: the merged Compose configuration of that service.
+        folder: the folder of the new haop project.
+        cluster: the name of the new cluster.
     """
     taken, project = Taken.of(old.mounts, server.data, server.major), old.project
     assert taken
@@ -53,7 +53,7 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
             "folder": os.path.relpath(folder, Path(project.folder).resolve()),
             "mount": taken.mount,
             "variables": variables,
-            "on_default": config.get("networks") == {"default": None},  # implicitly, which another network would end
+            "on_default": config.get("networks") == {"default": None},  # implicit; naming a network drops it
         }
     )
     return Override(
@@ -61,37 +61,37 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
         service=old.service,
         file=str(new or project.files[-1]),
         text=text,
-        # Not beside it: it may have passwords, and git would not ignore another name.
+        # Not next to the original: the file may contain passwords, and git would not ignore the copy's name.
         copy=None if new else str(folder / STATE / f"{Path(project.files[-1]).name}.before-haop"),
     )
 
 
 def default_file(folder: Path) -> Path | None:
-    """The file that a plain `docker compose` reads there."""
+    """The file that a plain `docker compose` reads in that folder."""
     return next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
 
 
 def _new_file(folder: Path, files: list[Path]) -> Path | None:
-    """The override file that a plain `docker compose` would begin to read; None if there is none."""
+    """A new override file that a plain `docker compose` would read; None if Compose would read no new file."""
     default = default_file(folder)
     overrides = [(folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES]
     env = folder / ".env"
-    names_files = "COMPOSE_FILE" in os.environ or (env.is_file() and _NAMES_FILES.search(env.read_bytes()))
-    if not default or files != [default] or names_files or any(map(os.path.lexists, overrides)):
+    sets_compose_file = "COMPOSE_FILE" in os.environ or (env.is_file() and _SETS_COMPOSE_FILE.search(env.read_bytes()))
+    if not default or files != [default] or sets_compose_file or any(map(os.path.lexists, overrides)):
         return None
     return default.with_suffix(f".override{default.suffix}")
 
 
 def is_written(override: Override) -> bool:
-    """Whether its file has the lines; a new version of that file may have replaced them."""
+    """Whether the file contains the override; a new version of the file may have dropped it."""
     return Path(override.file).is_file() and bool(_LINES.search(Path(override.file).read_bytes()))
 
 
 def write(override: Override, volume: str) -> None:
-    """Add the lines, and verify what Compose makes of them. Safe to call twice.
+    """Add the override to its file, and verify the merged configuration. Idempotent.
 
     Raises:
-        HaopError: the service would not be the endpoint, or would mount the volume; the file is as it was.
+        HaopError: the service would not be the endpoint, or would mount the volume; the file is unchanged.
     """
     if is_written(override):
         return
@@ -129,7 +129,7 @@ def _verify(override: Override, volume: str) -> None:
 
 
 def remove(override: Override) -> None:
-    """Take the lines out again; what the user has added to the file since stays. Safe to call twice."""
+    """Remove the override from its file, and keep the user's later additions. Idempotent."""
     file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return

@@ -19,14 +19,14 @@ from haop.postgres.connection import query
 from haop.project import CONFIG, rendering
 from haop.runtimes.local.processes import port_holder
 
-# In a URL, and in a connection string of libpq, JDBC or .NET.
-_INSIDE = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
+# A password in a URL, or in a connection string of libpq, JDBC or .NET.
+_EMBEDDED_PASSWORDS = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _FIELD = r"(?:\\.|[^:\\])*"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wishes:
-    """The operator's choices; None: haop chooses."""
+    """The command-line options; haop chooses a default for None."""
 
     name: str | None = None
     nodes: int = 2
@@ -35,36 +35,36 @@ class Wishes:
     passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
 
 
-def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple[Path, Adoption | Record]:
-    """The project's folder and the plan for it, or the record of an adoption that has begun there.
+def plan(reference: str, base: Path, directory: Path | None, options: Wishes) -> tuple[Path, Adoption | Record]:
+    """The project's folder and the plan, or the record of an adoption that was already started there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
 
     Raises:
-        Refused: the container cannot be adopted; with every reason.
+        Refused: the container cannot be adopted; the message lists every reason.
     """
-    if not directory and (begun := _begun_in_place(word, base)):
-        return begun
+    if not directory and (existing := _existing_in_place_record(reference, base)):
+        return existing
     with foreign() as docker:
-        old = docker.find(word, base)
+        old = docker.find(reference, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
-        in_place = is_here and word == old.service and not directory
-        if word == old.service != old.name and not (is_here or directory) and override.default_file(base):
+        in_place = is_here and reference == old.service and not directory
+        if reference == old.service != old.name and not (is_here or directory) and override.default_file(base):
             raise Refused(
-                f"this folder's Compose project has no container of {word}; {old.name} belongs to another one",
+                f"this folder's Compose project has no container of {reference}; {old.name} belongs to another one",
                 hint=f"start it: docker compose up --detach; for the other one: haop adopt {old.name} DIR",
             )
-        name = wishes.name or (name_from(directory.resolve()) if directory else _name(old))
+        name = options.name or (name_from(directory.resolve()) if directory else _name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
-            return folder, _begun(folder, old)
+            return folder, _existing_record(folder, old)
         _refuse(old, problems.of_container(old))
         server = docker.ask(old, query("adoption/adopt"))
     check_version()
     config = _config(old) if in_place else {}
-    known = known_passwords(old, server, wishes.passwords)
-    reasons = problems.of_server(old, server, wishes.nodes, known)
-    database = problems.application(old, server, wishes.database)
+    known = known_passwords(old, server, options.passwords)
+    reasons = problems.of_server(old, server, options.nodes, known)
+    database = problems.application(old, server, options.database)
     if isinstance(database, Remark):
         reasons.append(database)
     elif in_place:
@@ -73,29 +73,29 @@ def plan(word: str, base: Path, directory: Path | None, wishes: Wishes) -> tuple
     message = f"the cluster cannot have the name of its Compose project, {name}"
     _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
     assert not isinstance(database, Remark)
-    wanted = rules.Wanted(
+    choices = rules.Wanted(
         name=name,
-        ports=_ports(old, server, wishes, in_place=in_place),
+        ports=_ports(old, server, options, in_place=in_place),
         in_place=in_place,
         # The next build of the service would take the image's name.
         image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
     )
-    decided = rules.decide(old, server, wanted, database, known)
+    adoption = rules.decide(old, server, choices, database, known)
     if in_place:
         lines = override.plan(old, server, config, folder, name)
-        decided = replace(decided, override=lines)
-    _check_project(folder, decided)
-    return folder, decided
+        adoption = replace(adoption, override=lines)
+    _check_project(folder, adoption)
+    return folder, adoption
 
 
-def files(decided: Adoption) -> dict[str, str]:
-    """Those of the new project."""
-    made = rendering.project(decided.spec)
-    return {**made, ".env": rules.replaced(made[".env"], decided.environment)}
+def files(adoption: Adoption) -> dict[str, str]:
+    """The files of the new project."""
+    rendered = rendering.project(adoption.spec)
+    return {**rendered, ".env": rules.replaced(rendered[".env"], adoption.environment)}
 
 
 def _name(old: OldContainer) -> str:
-    """Never that of its Compose project, however long that is."""
+    """The default cluster name. It always differs from the Compose project's name, however long that is."""
     return f"{name_from(Path(old.stack or old.name))[:28].rstrip('-')}-ha"
 
 
@@ -109,28 +109,28 @@ def _config(old: OldContainer) -> Mapping[str, Any]:
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
 
 
-def _ports(old: OldContainer, server: OldServer, wishes: Wishes, *, in_place: bool) -> tuple[int, ...]:
+def _ports(old: OldContainer, server: OldServer, options: Wishes, *, in_place: bool) -> tuple[int, ...]:
     """The port of each node: first the old published one, unless the endpoint gets that; then free ones."""
     published = server.port if old.host_network else old.published.get(server.port, ("", 0))[1]
     inherited = 0 if in_place else published
-    first = wishes.first_port or inherited or free_ports(1, max(published + 1, 5432))
+    first = options.first_port or inherited or free_ports(1, max(published + 1, 5432))
     holder = old.name if first == published else port_holder(first)
     if first != inherited and holder:
         raise Refused(f"port {first} is in use by {holder}", hint="choose another port: --first-port")
     ports = [first]
-    while len(ports) < wishes.nodes:
+    while len(ports) < options.nodes:
         following = free_ports(1, ports[-1] + 1)
         ports.append(following if following != published else free_ports(1, published + 1))
     return tuple(ports)
 
 
-def _check_project(folder: Path, decided: Adoption) -> None:
+def _check_project(folder: Path, adoption: Adoption) -> None:
     """Refuse a folder that is not empty, and a name that is in use."""
-    spec, made = decided.spec, files(decided)
-    check_config(made[CONFIG])
-    existing = [name for name in (*made, "stack") if (folder / name).exists() and name != ".gitignore"]
+    spec, rendered = adoption.spec, files(adoption)
+    check_config(rendered[CONFIG])
+    existing = [name for name in (*rendered, "stack") if (folder / name).exists() and name != ".gitignore"]
     if existing and not record.path(folder).exists():
-        hint = "choose another name: --name" if decided.override else "choose a new folder: haop adopt NAME DIR"
+        hint = "choose another name: --name" if adoption.override else "choose a new folder: haop adopt NAME DIR"
         raise Refused(f"{folder} already has a {existing[0]}", hint=hint)
     containers = Containers(spec.name, "not made yet")
     containers.check_all()
@@ -146,15 +146,15 @@ def _refuse(old: OldContainer, reasons: list[Remark]) -> None:
         raise Refused(f"{old.name} cannot be adopted: {'; '.join(r.message for r in reasons)}", hint=hints)
 
 
-def _begun_in_place(service: str, base: Path) -> tuple[Path, Record] | None:
-    """By its record: the old container may be gone."""
+def _existing_in_place_record(service: str, base: Path) -> tuple[Path, Record] | None:
+    """Find a started in-place adoption by its record, because the old container may be gone."""
     for config in sorted(base.glob(f"*/{CONFIG}")):
         if (found := Record.read(config.parent)) and found.override and found.override.service == service:
             return config.parent.resolve(), found
     return None
 
 
-def _begun(folder: Path, old: OldContainer) -> Record:
+def _existing_record(folder: Path, old: OldContainer) -> Record:
     """The adoption that was started in this folder.
 
     Raises:
@@ -168,30 +168,30 @@ def _begun(folder: Path, old: OldContainer) -> Record:
 
 
 def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[str, str]:
-    """By role, the password among those given and the variables of the Compose project that fits its hash."""
-    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *_of_variables(old))))]
+    """The password of each role, found by matching --passfile and the Compose variables against its hash."""
+    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *_candidate_passwords(old))))]
     needed = {old.login, "postgres", *(database.owner for database in server.databases)}
     found = {}
     for role in server.roles:
         if role.login and role.verifier and (role.name in needed or role.verifier.startswith("md5")):
-            fitting = (each for each in candidates if roles.matches(role.verifier, role.name, each))
-            if password := next(fitting, None):
+            matching = (each for each in candidates if roles.matches(role.verifier, role.name, each))
+            if password := next(matching, None):
                 found[role.name] = password
     return found
 
 
-def _of_variables(old: OldContainer) -> Iterator[str]:
+def _candidate_passwords(old: OldContainer) -> Iterator[str]:
     for value in old.variables:
         yield value
-        for inside in (found[1] for pattern in _INSIDE if (found := pattern.search(value))):
-            yield from (inside, unquote(inside))
+        for embedded in (found[1] for pattern in _EMBEDDED_PASSWORDS if (found := pattern.search(value))):
+            yield from (embedded, unquote(embedded))
 
 
 def read(passfile: Path) -> tuple[str, ...]:
     """The passwords in a file like libpq's `.pgpass`.
 
     Raises:
-        Refused: it cannot be read, or has none.
+        Refused: the file cannot be read, or contains no password.
     """
     try:
         lines = passfile.read_text(encoding="utf-8-sig").splitlines()

@@ -1,4 +1,4 @@
-"""Why a database cannot be adopted, each reason with a hint. Pure."""
+"""The reasons to refuse an adoption, each with a hint. Pure."""
 
 import shlex
 from collections.abc import Collection
@@ -12,7 +12,7 @@ _SPARE_BYTES = 2**28
 
 
 def of_container(old: OldContainer) -> list[Remark]:
-    """The problems of the container; they need no server."""
+    """The problems of the container, which can be found without querying the server."""
     major = old.environment.get("PG_MAJOR", "").split(".")[0]
     official = major.isdigit() and "PGDATA" in old.environment
     fatal = applicable(
@@ -150,13 +150,16 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> l
 
 
 def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = "") -> list[Remark]:
-    """What would break an unchanged application, or admit more clients; `unknown` roles would get a new password."""
+    """Problems that would break an unchanged application or admit more clients.
+
+    `unknown` are the roles that would get a new password.
+    """
     taken = Taken.of(old.mounts, server.data, server.major)
-    apart = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
+    alternative = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
     lines = ", ".join(f"line {number} ({text})" for number, text in server.trusting)
     edits = "; ".join(f"{number}s/trust/scram-sha-256/" for number, _ in server.trusting)
     inside, login = f"docker compose exec {old.service}", shlex.quote(old.login)
-    cure = (
+    fix = (
         f"set a password, and give it to the application: {inside} psql -U {login} -d postgres -c '\\password'",
         f"then replace trust: {inside} sed -i '{edits}' {shlex.quote(server.hba_file)}",
         "in your Compose file, replace POSTGRES_HOST_AUTH_METHOD by POSTGRES_PASSWORD; docker compose up --detach",
@@ -166,7 +169,7 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
             bool(server.trusting),
             "trust",
             f"{server.hba_file} has trust for remote addresses: {lines}",
-            "; ".join(cure),
+            "; ".join(fix),
         ),
         (
             bool(unknown) and not server.trusting,
@@ -178,19 +181,19 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
             any(mount.anonymous and taken and mount.source == taken.volume for mount in old.mounts),
             "unnamed-volume",
             "its data are in an anonymous volume: without the override file the service would start with no data",
-            f"pg_dump it into a service with a named volume; {apart}",
+            f"pg_dump it into a service with a named volume; {alternative}",
         ),
         (
             bool(network_mode),
             "network-mode",
             f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
-            f"remove that line, and publish its port; {apart}",
+            f"remove that line, and publish its port; {alternative}",
         ),
         (
             old.is_public and server.restricts,
             "hba-restricts",
             "its port is public, and pg_hba.conf restricts clients by role, database or TLS, which would be lost",
-            f"publish the port on 127.0.0.1 only; {apart}",
+            f"publish the port on 127.0.0.1 only; {alternative}",
         ),
     )
 

@@ -51,7 +51,7 @@ class OldContainer:
     ours: bool
     user: str
     environment: Mapping[str, str] = field(repr=False)
-    password: str = field(repr=False, default="")  # with which the database was initialised
+    password: str = field(repr=False, default="")  # the one that the database was initialised with
     variables: tuple[str, ...] = field(repr=False, default=())  # values in the containers of its Compose project
     mounts: tuple[Mount, ...] = ()
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
@@ -59,7 +59,7 @@ class OldContainer:
     host_network: bool = False
     limits: str = ""
     neighbours: tuple[str, ...] = ()  # running containers on its networks
-    dumpers: tuple[str, ...] = ()  # those of them that seem to make backups
+    dumpers: tuple[str, ...] = ()  # the neighbours that seem to make backups
     sharers: tuple[str, ...] = ()  # other running containers that use its volume
 
     @property
@@ -80,16 +80,14 @@ class OldRole:
 
 @dataclass(frozen=True, slots=True)
 class OldDatabase:
-    """One database."""
-
     name: str
     owner: str
-    sorts_alike: bool  # its collation version is the one of the image
+    sorts_alike: bool  # its collation version matches the image's
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldServer:
-    """What the server reports: the columns of adopt.sql, and facts about its disk."""
+    """The result of adopt.sql, and facts about the server's disk."""
 
     major: int
     data: str
@@ -105,17 +103,16 @@ class OldServer:
     receivers: int
     settings: Mapping[str, str]
     rules: tuple[str, ...]
-    lax: bool  # pg_hba.conf lets clients of other machines in without a password, or with MD5
-    restricts: bool = False  # it admits other machines only as some roles, to some databases, or with TLS
+    lax: bool  # pg_hba.conf admits remote clients with trust, password or md5
+    restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
     hba_file: str = ""
-    trusting: tuple[tuple[int, str], ...] = ()  # its lines that ask other machines for no password: number, text
-    sources: tuple[str, ...] = ()  # the addresses that its lines for other machines admit
+    trusting: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
+    sources: tuple[str, ...] = ()  # the addresses that pg_hba.conf admits
     links: tuple[str, ...] = ()  # symbolic links in the data directory
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
     @classmethod
     def from_rows(cls, row: Mapping[str, Any], links: Sequence[str], free_bytes: int) -> Self:
-        """From the result of adopt.sql."""
         parts = {
             "databases": tuple(OldDatabase(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
@@ -124,18 +121,17 @@ class OldServer:
         return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
 
     def role(self, name: str) -> OldRole | None:
-        """The role of that name."""
         return next((role for role in self.roles if role.name == name), None)
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of all databases."""
+        """The database names."""
         return tuple(database.name for database in self.databases)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Taken:
-    """The adopted volume, and the data directory in it before and after."""
+    """The adopted volume, and the path of the data directory in it before and after the adoption."""
 
     volume: str
     mount: str
@@ -160,7 +156,7 @@ class Taken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remark:
-    """Something to know before an adoption, or a reason to refuse it."""
+    """A note on an adoption, or a reason to refuse it."""
 
     code: str
     message: str
@@ -168,13 +164,13 @@ class Remark:
 
 
 def applicable(*checks: tuple[bool, str, str, str | None]) -> list[Remark]:
-    """The remarks that apply, of: whether it applies, code, message, hint."""
+    """The remarks whose condition is true. Each check is (condition, code, message, hint)."""
     return [Remark(code=code, message=message, hint=hint) for applies, code, message, hint in checks if applies]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """A role whose password is set to one of `.env`; created as a superuser if it is missing."""
+    """A role that gets its password from `.env`; created as a superuser if it is missing."""
 
     name: str
     made: bool
@@ -185,10 +181,10 @@ class Account:
 class Override:
     """The lines that make the endpoint a service of the application's Compose project, and their file."""
 
-    project: ComposeProject  # with that file among its own
+    project: ComposeProject  # its files include `file`
     service: str
     file: str
-    copy: str | None  # of a file of the user, to which the lines are appended; None: the file is new
+    copy: str | None  # a backup of the user's file that the lines are appended to; None: the file is new
     text: str
 
 
@@ -202,7 +198,7 @@ class Adoption:
     environment: Mapping[str, str] = field(repr=False)  # values for .env that are not random
     accounts: tuple[Account, ...]
     remarks: tuple[Remark, ...]
-    override: Override | None = None  # of an adoption in place
+    override: Override | None = None  # only for an in-place adoption
 
     @property
     def undo(self) -> tuple[str, ...]:
@@ -229,35 +225,35 @@ NOTE = "MOVED-BY-HAOP.txt"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """It has no password."""
+    """The progress of an adoption, stored in `.haop/adopt.json`. It contains no password."""
 
     container: str
     id: str
     taken: Taken
     accounts: tuple[Account, ...]
     undo: tuple[str, ...]
-    override: Override | None = None  # of an adoption in place
-    prepared: bool = False  # all that needs the old server is done
+    override: Override | None = None  # only for an in-place adoption
+    prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False
     released: bool = False  # by --undo: the cluster has stopped, with db1 as its primary
 
     @classmethod
-    def of(cls, decided: Adoption) -> Self:
-        """Before its first step."""
-        old = decided.container
+    def of(cls, adoption: Adoption) -> Self:
+        """The record before the first step."""
+        old = adoption.container
         return cls(
             container=old.name,
             id=old.id,
-            taken=decided.taken,
-            accounts=decided.accounts,
-            undo=decided.undo,
-            override=decided.override,
+            taken=adoption.taken,
+            accounts=adoption.accounts,
+            undo=adoption.undo,
+            override=adoption.override,
         )
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
-        """That of a project; None if it was not adopted."""
+        """The record of a project; None if the project was not adopted."""
         try:
             values = json.loads(path(folder).read_text(encoding="utf-8"))
         except (OSError, ValueError):
@@ -268,7 +264,7 @@ class Record:
         return cls(**{**values, "taken": Taken(**values["taken"]), "accounts": accounts, "undo": tuple(values["undo"])})
 
     def save(self, folder: Path, **steps: bool) -> Self:
-        """Write it, with these steps done."""
+        """Write the record with these steps set, and return it."""
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
         state_file.replace(path(folder), json.dumps(asdict(changed), indent=2))
         return changed
@@ -281,19 +277,19 @@ class Record:
 
 
 def require_settled(folder: Path) -> None:
-    """Refuse while the data are not the cluster's: another command's hints would lead to a standby with old data.
+    """Refuse while the cluster does not own the data: other commands' hints would lead to a stale standby.
 
     Raises:
-        Refused: an adoption in place, or its undoing, was interrupted.
+        Refused: an in-place adoption, or `haop adopt --undo`, was interrupted.
     """
     found = Record.read(folder)
     if found and found.released:
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
     if found and found.override and not found.moved:
-        hint = f"complete it: haop adopt {found.override.service}; or give it up: haop adopt --undo"
+        hint = f"complete it: haop adopt {found.override.service}; or abandon it: haop adopt --undo"
         raise Refused("the adoption was interrupted before the cluster got the data", hint=hint)
 
 
 def path(folder: Path) -> Path:
-    """Its file in a project's folder."""
+    """The path of the record in a project's folder."""
     return folder / STATE / _NAME

@@ -35,38 +35,38 @@ class Wanted:
     name: str
     ports: tuple[int, ...]  # one for each node
     in_place: bool = False
-    image: str | None = None  # another name for the old one
+    image: str | None = None  # a new tag for the old image
 
 
 def decide(
-    old: OldContainer, server: OldServer, wanted: Wanted, database: OldDatabase, known: Mapping[str, str]
+    old: OldContainer, server: OldServer, choices: Wanted, database: OldDatabase, known: Mapping[str, str]
 ) -> Adoption:
-    """Plan the adoption of a database without problems.
+    """Plan the adoption of a database for which `problems.py` found nothing.
 
     Args:
-        old: its container.
-        server: its server.
-        wanted: the operator's choices.
+        old: the existing container.
+        server: the server in that container.
+        choices: the operator's choices.
         database: the application's database.
         known: the passwords that haop has found, by role.
     """
     taken = Taken.of(old.mounts, server.data, server.major)
     assert taken
-    known = _fit_for_env(known)
+    known = _valid_in_env(known)
     owner = _owner(old, server, database, known)
-    parameters, dropped = carried(server, nodes=len(wanted.ports))
-    first, *more = wanted.ports
+    parameters, dropped = carried(server, nodes=len(choices.ports))
+    first, *more = choices.ports
     nodes = (NodeSpec("db1", first, taken.volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
-        name=wanted.name,
+        name=choices.name,
         postgres=server.major,
         nodes=nodes,
         runtime="compose",
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=ComposeSpec(image=wanted.image or old.image, shm_size="256m"),
-        endpoint=_endpoint(old, server) if wanted.in_place else ProxySpec(port=0, replica_port=0),
+        compose=ComposeSpec(image=choices.image or old.image, shm_size="256m"),
+        endpoint=_endpoint(old, server) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
     accounts = {
@@ -81,10 +81,10 @@ def decide(
         environment=_haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known},
         accounts=tuple(accounts.values()),
         remarks=(
-            *of_access(server, spec, database, known),
-            *(of_service if wanted.in_place else of_place)(old, server, spec),
-            *of_container(old, spec),
-            *of_data(server, spec, dropped),
+            *_access_remarks(server, spec, database, known),
+            *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
+            *_container_remarks(old, spec),
+            *_data_remarks(server, spec, dropped),
         ),
     )
 
@@ -92,18 +92,18 @@ def decide(
 def with_new_password(
     old: OldContainer, server: OldServer, database: OldDatabase, known: Mapping[str, str]
 ) -> list[str]:
-    """The roles that have a password, and would get another one."""
-    known = _fit_for_env(known)
+    """The roles whose existing password would be replaced."""
+    known = _valid_in_env(known)
     needed = dict.fromkeys((_owner(old, server, database, known), "postgres"))
     return [name for name in needed if name not in known and (role := server.role(name)) and role.verifier]
 
 
-def _fit_for_env(known: Mapping[str, str]) -> dict[str, str]:
+def _valid_in_env(known: Mapping[str, str]) -> dict[str, str]:
     return {role: password for role, password in known.items() if _VALID_IN_ENV.fullmatch(password)}
 
 
 def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
-    """With the old port; other machines are admitted as far as they were."""
+    """An endpoint on the old port that admits the same remote addresses as the old server."""
     address, port = old.published.get(server.port, ("", 0))
     allow = []
     for source in server.sources if old.is_public else ():
@@ -137,7 +137,7 @@ def carried(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
 
 
 def _owner(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
-    """The application's role: the database's owner, else the image's superuser; first one that keeps its password."""
+    """The application's role: the database's owner, else the image's superuser. A known password wins."""
     usable = [
         role.name
         for role in map(server.role, (database.owner, old.login))
@@ -153,12 +153,12 @@ def _is_scram(server: OldServer, name: str) -> bool:
 
 
 def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
-    """Other names for haop's own roles whose usual name is taken."""
+    """Alternative names for haop's own roles whose default name is taken."""
     taken = {owner, *(role.name for role in server.roles)}
     names = {}
-    for key, usual in _HAOP_ROLES.items():
-        if usual in taken:
-            others = (f"haop{number or ''}_{usual}" for number in (0, *range(2, 1000)))
+    for key, default in _HAOP_ROLES.items():
+        if default in taken:
+            others = (f"haop{number or ''}_{default}" for number in (0, *range(2, 1000)))
             names[key] = next(name for name in others if name not in taken)
     return names
 
@@ -180,8 +180,10 @@ def replaced(text: str, values: Mapping[str, str]) -> str:
     return "".join(lines)
 
 
-def of_access(server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]) -> list[Remark]:
-    """Roles and passwords; `known` are the roles whose passwords haop has."""
+def _access_remarks(
+    server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]
+) -> list[Remark]:
+    """Remarks on roles and passwords; `known` are the roles whose passwords haop has."""
     owner, postgres = server.role(spec.owner), server.role("postgres")
     md5 = [role.name for role in server.roles if role.name in known and (role.verifier or "").startswith("md5")]
     return applicable(
@@ -243,8 +245,8 @@ def of_access(server: OldServer, spec: ClusterSpec, database: OldDatabase, known
     )
 
 
-def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
-    """Changes of its address, and the old Compose project."""
+def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+    """Remarks on the changed address and the old Compose project."""
     address, published = old.published.get(server.port, ("", 0))
     port = spec.nodes[0].port
     return applicable(
@@ -281,8 +283,8 @@ def of_place(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Re
     )
 
 
-def of_service(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
-    """What stays of its address, and what changes in the Compose project, in an adoption in place."""
+def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+    """Remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
     others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
     return applicable(
@@ -314,9 +316,9 @@ def of_service(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[
     )
 
 
-def of_container(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
-    """Settings of the container that the nodes do not get."""
-    elsewhere = [m.at for m in old.mounts if m.source not in spec.adopted.values() and not m.at.startswith(_UNUSED)]
+def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
+    """Remarks on container settings that the nodes do not get."""
+    other_mounts = [m.at for m in old.mounts if m.source not in spec.adopted.values() and not m.at.startswith(_UNUSED)]
     return applicable(
         (
             bool(old.limits),
@@ -325,9 +327,9 @@ def of_container(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
             "set memory, cpus and shm_size under [compose] in haop.toml, then haop up --yes",
         ),
         (
-            bool(elsewhere),
+            bool(other_mounts),
             "mounts",
-            f"the nodes do not get its other mounts: {', '.join(elsewhere)}",
+            f"the nodes do not get its other mounts: {', '.join(other_mounts)}",
             "check whether archive_command or another setting needs them",
         ),
         (
@@ -345,8 +347,8 @@ def of_container(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
     )
 
 
-def of_data(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> list[Remark]:
-    """Databases and settings; `dropped` settings are not carried over."""
+def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> list[Remark]:
+    """Remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.sorts_alike]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]

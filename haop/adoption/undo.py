@@ -1,4 +1,4 @@
-"""`haop adopt --undo`: the single container again, with all data that were written since."""
+"""`haop adopt --undo`: returns to the single container, with all data written since the adoption."""
 
 import shutil
 from contextlib import suppress
@@ -27,32 +27,32 @@ def plan(cluster: Cluster) -> Record:
     """The adoption to undo. Changes nothing.
 
     Raises:
-        Refused: there is none, or what it needs is gone.
+        Refused: the cluster was not adopted, or its volume, container or Compose project is gone.
     """
     root, spec = cluster.project.root, cluster.project.spec
-    if not (begun := Record.read(root)):
+    if not (state := Record.read(root)):
         raise Refused(f"the cluster in {root} was not made by haop adopt")
-    if spec.adopted.get("db1") != begun.taken.volume:
-        hint = f'give db1 volume = "{begun.taken.volume}" in haop.toml again, then: haop up'
-        raise Refused(f"db1 no longer has the adopted volume {begun.taken.volume}", hint=hint)
-    if begun.released and (running := [*cluster.engine.observe().reachable]):
+    if spec.adopted.get("db1") != state.taken.volume:
+        hint = f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up'
+        raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
+    if state.released and (running := [*cluster.engine.observe().reachable]):
         message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
         raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
-    if (lines := begun.override) and Path(lines.project.folder).resolve() != root.parent:
+    if (compose_override := state.override) and Path(compose_override.project.folder).resolve() != root.parent:
         hint = "give the folder its former name"
-        raise Refused(f"the Compose project was adopted in {lines.project.folder}, and has moved", hint=hint)
-    if not begun.override:
+        raise Refused(f"the Compose project was adopted in {compose_override.project.folder}, and has moved", hint=hint)
+    if not state.override:
         with foreign() as docker:
             try:
-                docker.find(begun.id)
+                docker.find(state.id)
             except Refused as error:
                 hint = "create a container on a new volume, and restore a pg_dumpall into it"
-                raise Refused(f"the old container {begun.container} no longer exists", hint=hint) from error
-    return begun
+                raise Refused(f"the old container {state.container} no longer exists", hint=hint) from error
+    return state
 
 
-def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
-    """Give the data back; the cluster's own copies are deleted only when the old service answers.
+def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
+    """Return the volume to the old container. The standbys are deleted only after the old server answers.
 
     Returns:
         The new name of the project's folder.
@@ -62,33 +62,35 @@ def execute(cluster: Cluster, begun: Record, progress: Progress) -> Path:
     """
     root, spec = cluster.project.root, cluster.project.spec
     with audited(cluster.project, "adopt --undo") as outcome, foreign() as docker:
-        outcome.detail = f"{begun.container}, volume {begun.taken.volume}"
-        if not begun.released:
-            if begun.moved:
+        outcome.detail = f"{state.container}, volume {state.taken.volume}"
+        if not state.released:
+            if state.moved:
                 _move_primary_to_adopted_node(cluster, progress)
             down.down(cluster, progress, volumes=False, report=lambda _: None)
-            begun = begun.save(root, released=True)
-        with progress.step(f"move the data back in {begun.taken.volume}"):
+            state = state.save(root, released=True)
+        with progress.step(f"move the data back in {state.taken.volume}"):
             slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
             try:
-                docker.move_back(node_image(spec), begun.taken, slots)
+                docker.move_back(node_image(spec), state.taken, slots)
             except Refused as error:  # the volume is unchanged
-                begun.save(root, released=False)
-                again = "haop up, then haop adopt --undo" if begun.moved else "complete the adoption, then undo it"
+                state.save(root, released=False)
+                again = "haop up, then haop adopt --undo" if state.moved else "complete the adoption, then undo it"
                 raise HaopError(error.message, hint=again) from error
-        with progress.step(f"start {begun.container}"):
-            old, server = _start(docker, begun)
-        if Taken.of(old.mounts, server.data, server.major) != begun.taken:
+        with progress.step(f"start {state.container}"):
+            old, server = _start(docker, state)
+        if Taken.of(old.mounts, server.data, server.major) != state.taken:
             raise HaopError(
-                f"{old.name} runs, but not on the data in {begun.taken.volume}; the standbys are kept",
-                hint=f"mount it at {begun.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
+                f"{old.name} runs, but not on the data in {state.taken.volume}; the standbys are kept",
+                hint=f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
             )
         with progress.step("drop haop's roles, delete the standbys"):
-            own = cluster.secrets
-            made = next((account.name for account in begun.accounts if account.made), None)
-            docker.drop_roles(old, (own.replication_user, own.rewind_user, own.monitor_user, READER), made)
-            if begun.override:
-                docker.remove_volume(f"{begun.override.project.name}_haop-empty")
+            secrets = cluster.secrets
+            created = next((account.name for account in state.accounts if account.made), None)
+            docker.drop_roles(
+                old, (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER), created
+            )
+            if state.override:
+                docker.remove_volume(f"{state.override.project.name}_haop-empty")
             if cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, say=lambda _: None)
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
@@ -107,20 +109,24 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
         switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignore_event)
 
 
-def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
-    if lines := begun.override:
-        override.remove(lines)
-        files = [file for file in lines.project.files if Path(file).exists()]
+def _start(docker: Foreign, state: Record) -> tuple[OldContainer, OldServer]:
+    if compose_override := state.override:
+        override.remove(compose_override)
+        files = [file for file in compose_override.project.files if Path(file).exists()]
         try:
-            container.start(replace(lines.project, files=files), lines.service)
+            container.start(replace(compose_override.project, files=files), compose_override.service)
         except CommandFailed as error:
             raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
     else:
-        docker.start(begun.id, begun.restart)
+        docker.start(state.id, state.restart)
 
     def answering() -> tuple[OldContainer, OldServer] | None:
         with suppress(HaopError):
-            old = docker.find(lines.service, Path(lines.project.folder)) if lines else docker.find(begun.id)
+            old = (
+                docker.find(compose_override.service, Path(compose_override.project.folder))
+                if compose_override
+                else docker.find(state.id)
+            )
             return old, docker.ask(old, query("adoption/adopt"))
         return None
 
@@ -128,6 +134,6 @@ def _start(docker: Foreign, begun: Record) -> tuple[OldContainer, OldServer]:
         answering,
         deadline=_START_SECONDS,
         pause=0.2,
-        waiting_for=f"{begun.container} to answer",
-        hint=f"see why: docker logs {begun.container}; then: haop adopt --undo",
+        waiting_for=f"{state.container} to answer",
+        hint=f"see why: docker logs {state.container}; then: haop adopt --undo",
     )

@@ -1,4 +1,4 @@
-"""Which backup and which WAL lead to a target, and whether they reach it. Pure.
+"""Chooses the backup and the WAL for a recovery target, and decides whether they reach it. Pure.
 
 A recovery stops after the last transaction that ended before the target, not before the first one after it, as
 PostgreSQL's own targets do: DROP DATABASE and setval() take effect before their commit.
@@ -18,7 +18,7 @@ _PAGE = 8192
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What to restore: the state at a moment, a position, a restore point or a backup; none of these: the latest."""
+    """A recovery target: a time, an LSN, or the name of a restore point or backup. Default: the latest state."""
 
     time: datetime | None = None
     lsn: Lsn | None = None
@@ -27,26 +27,26 @@ class Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Route:
-    """A target, placed in a history."""
+    """A target with the timeline history that contains it, and the candidate backups."""
 
     title: str
     history: History
-    backups: tuple[Backup, ...]  # from which it can be reached, the best first
+    backups: tuple[Backup, ...]  # those that can reach the target, the best first
     time: datetime | None = None
     lsn: Lsn | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stretch:
-    """Segments without a gap, to be read from a position on."""
+    """Consecutive WAL segments, to be read from `start`."""
 
     start: Lsn
     segments: tuple[tuple[int, int], ...]  # timeline and number
-    limit: Lsn | None = None  # the last one is of an ancestor, and counts only until there
-    gap: str | None = None  # the name of the next segment, if later ones are there
+    limit: Lsn | None = None  # the last segment is from an ancestor timeline, and is valid only up to this LSN
+    gap: str | None = None  # the name of the first missing segment, if later ones exist
 
     def arguments(self, time: datetime | None = None, lsn: Lsn | None = None, end: Lsn | None = None) -> list[str]:
-        """For `backup.sh scan`, which is to read until that time or position; `end` is that of the backup."""
+        """The arguments of `backup.sh scan`, to read up to `time` or `lsn`; `end` is the backup's end LSN."""
         runs = [[*run] for _, run in groupby(self.segments, lambda segment: segment[0])]
         until = min(filter(None, (lsn, self.limit)), default=None)
         moment = f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}" if time else None
@@ -56,7 +56,7 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scan:
-    """What `backup.sh scan` has found; see there."""
+    """The output of `backup.sh scan`; `templates/backup/scan.sh` explains the fields."""
 
     stop: Lsn | None = None
     commit: datetime | None = None
@@ -66,7 +66,6 @@ class Scan:
 
     @classmethod
     def parse(cls, lines: Iterable[str]) -> "Scan":
-        """From what it prints."""
         found = dict(line.split() for line in lines)
         stop, later, end = (Lsn.parse(found[name]) if name in found else None for name in ("stop", "later", "end"))
         commit = datetime.fromisoformat(found["commit"]).replace(tzinfo=UTC) if "commit" in found else None
@@ -75,36 +74,36 @@ class Scan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """How far a recovery goes."""
+    """The backup that a recovery starts from, and the point where it stops."""
 
     title: str  # of the target
     backup: Backup
     timeline: int
-    stop: Lsn  # where the last record begins
+    stop: Lsn  # the start of the last record to replay
     fork: str | None  # the segment and the offset at which the history leaves that timeline
-    commit: datetime | None  # the last one that is replayed
-    missing: str | None = None  # why that is not all up to the target
+    commit: datetime | None  # the time of the last replayed commit
+    missing: str | None = None  # why the recovery stops before the target
     end: Lsn  # of the WAL that was read
     open_ended: bool = False  # the archive has no transaction after the target
 
     @property
     def reached(self) -> str:
-        """The last commit, for an operator."""
+        """The last commit, as text for the operator."""
         if self.commit:
             return f"last commit at {self.commit.astimezone().isoformat(' ', 'microseconds')}"
         return f"no commit after the backup of {local_time(self.backup.at)}"
 
     @property
     def summary(self) -> str:
-        """Target and last commit."""
+        """The target and the last commit, as text for the operator."""
         return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached})"
 
 
 def route(repository: Repository, target: Target, now: datetime) -> Route:
-    """The history that a target lies in, and the backups before it.
+    """Find the timeline history that contains the target, and the backups that precede it.
 
     Raises:
-        Refused: there is no such backup or restore point; with what can be restored.
+        Refused: there is no such backup or restore point; the hint lists what can be restored.
     """
     if not any(each.sound for each in repository.backups):
         raise Refused(f"no backup can be restored{_damaged(repository)}", hint="see why: haop backup list")
@@ -115,8 +114,10 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
         history = repository.history_of(undone.left) if undone else history
     elif target.name:
         title, timeline, lsn = _named(repository, target.name)
-        left = (repository.history_of(each.left) for each in reversed(repository.restores))
-        history = next((each for each in (history, *left) if each.has(timeline, lsn)), repository.history_of(timeline))
+        abandoned = (repository.history_of(each.left) for each in reversed(repository.restores))
+        history = next(
+            (each for each in (history, *abandoned) if each.has(timeline, lsn)), repository.history_of(timeline)
+        )
     elif lsn:
         title = f"the state at {lsn}"
     backups = tuple(
@@ -131,12 +132,12 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
         repository.numbers(history), default=0
     )
     if not backups or beyond or (target.time and target.time > now):
-        raise unreachable(title, repository)
+        raise _unreachable_error(title, repository)
     return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
 
 
 def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
-    """Title, timeline and position of the newest restore point of that name, else of the end of that backup."""
+    """Title, timeline and LSN of the newest restore point of that name, else of the end of that backup."""
     if point := next((each for each in reversed(repository.points) if each.name == name), None):
         return f"the point '{name}', of {local_time(point.at)}", point.timeline, point.lsn
     if backup := next((each for each in repository.backups if each.id == name), None):
@@ -145,10 +146,10 @@ def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
     raise Refused(f"there is no restore point '{name}'", hint=f"restore points: {known}")
 
 
-def unreachable(title: str, repository: Repository) -> Refused:
-    """The error for a target that no backup leads to."""
-    alone = [f"--to-name {each.id}" for each in repository.backups if each.sound and repository.is_alone(each)]
-    possible = "; ".join([*map(str, repository.ranges), *alone])
+def _unreachable_error(title: str, repository: Repository) -> Refused:
+    """The error for a target that no backup can reach."""
+    standalone = [f"--to-name {each.id}" for each in repository.backups if each.sound and repository.is_alone(each)]
+    possible = "; ".join([*map(str, repository.ranges), *standalone])
     hint = f"possible: {possible}" if possible else "see why: haop backup list"
     return Refused(f"cannot restore {title}{_damaged(repository)}", hint=hint)
 
@@ -159,13 +160,13 @@ def _damaged(repository: Repository) -> str:
 
 
 def stretch(repository: Repository, history: History, start: Lsn) -> Stretch:
-    """The segments of a history from a position on, until the first that is missing."""
+    """The segments of a history from `start` up to the first missing one."""
     size, segments, limit = repository.segment_bytes, [], None
     number = repository.number(start)
     while (key := (history.timeline_of(number, size), number)) in repository.segments:
         segments.append(key)
         number += 1
-    # A new timeline may have no WAL yet. The same segment of the timeline before has all until it began.
+    # A new timeline may have no WAL yet. The parent timeline's segment has all WAL up to the fork.
     for fork in reversed(history.forks):
         if not limit and repository.number(fork.at) == number and (fork.timeline, number) in repository.segments:
             segments.append((fork.timeline, number))
@@ -175,25 +176,25 @@ def stretch(repository: Repository, history: History, start: Lsn) -> Stretch:
 
 
 def stretches(repository: Repository, history: History) -> Sequence[Stretch]:
-    """All WAL of a history."""
+    """All WAL of a history, split at its gaps."""
     numbers = {*repository.numbers(history)}
     firsts = sorted(number for number in numbers if number - 1 not in numbers)
     return [stretch(repository, history, Lsn(first * repository.segment_bytes)) for first in firsts]
 
 
-def choose(repository: Repository, way: Route, backup: Backup, read: Stretch, scan: Scan) -> Choice | None:
-    """How far a backup gets with that WAL; None if it does not even become consistent before the target."""
+def choose(repository: Repository, path: Route, backup: Backup, wal: Stretch, scan: Scan) -> Choice | None:
+    """Where a recovery from this backup stops; None if it does not become consistent before the target."""
     reached = scan.later or scan.end
     if reached is None or reached < backup.end or scan.stop is None:
         return None
-    timeline = max(way.history.timeline_at(scan.stop), backup.timeline)
-    end = way.history.end_of(timeline)
-    fork = next((each for each in read.segments if end and each[1] == repository.number(end)), None)
-    at_limit = read.limit is not None and reached >= read.limit and not (way.lsn and way.lsn <= read.limit)
-    exact = (way.lsn is not None and reached >= way.lsn) or (way.time is not None and way.time == scan.commit)
+    timeline = max(path.history.timeline_at(scan.stop), backup.timeline)
+    end = path.history.end_of(timeline)
+    fork = next((each for each in wal.segments if end and each[1] == repository.number(end)), None)
+    at_limit = wal.limit is not None and reached >= wal.limit and not (path.lsn and path.lsn <= wal.limit)
+    exact = (path.lsn is not None and reached >= path.lsn) or (path.time is not None and path.time == scan.commit)
     complete = not at_limit and (scan.later is not None or exact)
     return Choice(
-        title=way.title,
+        title=path.title,
         backup=backup,
         timeline=timeline,
         stop=scan.stop,
@@ -201,36 +202,36 @@ def choose(repository: Repository, way: Route, backup: Backup, read: Stretch, sc
         end=reached,
         fork=f"{repository.name(*fork)}:{end.position % repository.segment_bytes}" if fork and end else None,
         open_ended=not complete,
-        missing=None if complete else _missing(repository, way, read, scan, reached),
+        missing=None if complete else _incomplete_reason(repository, path, wal, scan, reached),
     )
 
 
-def why_not(repository: Repository, way: Route, read: Stretch, scan: Scan) -> str:
-    """Why `choose` has found a backup useless."""
+def rejection_reason(repository: Repository, path: Route, wal: Stretch, scan: Scan) -> str:
+    """Why `choose` rejected a backup."""
     if scan.later:
         return "it has commits after the target"
-    number = read.segments[-1][1] + 1 if read.segments else repository.number(read.start)
-    following = repository.name(way.history.timeline_of(number, repository.segment_bytes), number)
+    number = wal.segments[-1][1] + 1 if wal.segments else repository.number(wal.start)
+    following = repository.name(path.history.timeline_of(number, repository.segment_bytes), number)
     return f"WAL segment {scan.damaged} is damaged" if scan.damaged else f"WAL segment {following} is missing"
 
 
-def _missing(repository: Repository, way: Route, read: Stretch, scan: Scan, reached: Lsn) -> str | None:
-    """Why the WAL that was read is not all that there was; None if nothing says so."""
+def _incomplete_reason(repository: Repository, path: Route, wal: Stretch, scan: Scan, reached: Lsn) -> str | None:
+    """Why the scanned WAL is incomplete; None if there is no sign of that."""
     if scan.damaged:
         return f"WAL segment {scan.damaged} is damaged at {reached}"
-    if read.gap:
-        return f"WAL segment {read.gap} is missing"
-    if way.history == repository.history and (lost := lost_end(repository, read, reached)):
+    if wal.gap:
+        return f"WAL segment {wal.gap} is missing"
+    if path.history == repository.history and (lost := lost_tail_reason(repository, wal, reached)):
         return lost
-    if way.history == repository.history and not way.lsn:
+    if path.history == repository.history and not path.lsn:
         return None
-    # In format 2, a history that a restore has left ends with a commit after all of its moments.
-    ends = [each.end for each in repository.restores if each.end and each.left == way.history.timeline]
-    return f"the archived WAL ends at {reached}" if way.lsn or not ends or reached < max(ends) else None
+    # In format 2, a history that a restore abandoned ends with a commit that is later than any target in it.
+    ends = [each.end for each in repository.restores if each.end and each.left == path.history.timeline]
+    return f"the archived WAL ends at {reached}" if path.lsn or not ends or reached < max(ends) else None
 
 
-def lost_end(repository: Repository, read: Stretch, reached: Lsn) -> str | None:
-    """Why the current history once went on after the last record that can be read."""
+def lost_tail_reason(repository: Repository, wal: Stretch, reached: Lsn) -> str | None:
+    """Evidence that the current history had WAL after the last readable record; None if there is none."""
     if repository.history.timeline < repository.timeline:
         return f"the history file of timeline {repository.timeline} is missing or damaged"
     timeline, received = repository.health.received or (0, reached)
@@ -238,6 +239,6 @@ def lost_end(repository: Repository, read: Stretch, reached: Lsn) -> str | None:
         return None
     # The primary may have been in the middle of a record, and then at the end of a page.
     last = (timeline, repository.number(Lsn(received.position - 1)))
-    if received.position % _PAGE == 0 and last in read.segments:
+    if received.position % _PAGE == 0 and last in wal.segments:
         return None
     return f"the archive had WAL until {received}, and what is left ends at {reached}"

@@ -22,19 +22,19 @@ from haop.system.progress import Progress
 
 
 def health(cluster: Cluster) -> Health:
-    """What the backup service knows without looking at each file.
+    """The backup service's own status, which needs no listing of the files.
 
     Raises:
-        HaopError: there are no backups, or the service does not answer.
+        HaopError: backups are not configured, or the service does not answer.
     """
     found = repository.parse_health(BackupService.of(cluster).run("health").splitlines())
     if Offsite.name in cluster.project.spec.sidecars:
         return found
-    return replace(found, copied=None, uncopied=None, uncopied_since=None, rival=None)  # left of an earlier store
+    return replace(found, copied=None, uncopied=None, uncopied_since=None, rival=None)  # from a removed store
 
 
 def contents(cluster: Cluster) -> Repository:
-    """What the repository has, also while the cluster is down or lost."""
+    """The contents of the repository. Works also while the cluster is down or lost."""
     service = BackupService.of(cluster, running=False)
     is_running = cluster.runtime.state(Archive.name).state is State.RUNNING
     with started(cluster, Archive.name):
@@ -42,18 +42,18 @@ def contents(cluster: Cluster) -> Repository:
 
 
 def offsite_contents(cluster: Cluster) -> Sequence[Line]:
-    """What the offsite store has, also while the cluster is down or lost."""
+    """The contents of the offsite store. Works also while the cluster is down or lost."""
     store = OffsiteStore.of(cluster)
     with started(cluster, Offsite.name):
         return store.lines()
 
 
 def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:
-    """Take a base backup; from PostgreSQL 17 on only what has changed since the last one, unless `full`.
+    """Take a base backup; from PostgreSQL 17 on an incremental one, unless `full`.
 
     Raises:
         Refused: there is no repository, or its service does not run.
-        HaopError: it failed, with the reason.
+        HaopError: the backup failed.
     """
     service = BackupService.of(cluster)
     with audited(cluster.project, "backup") as outcome, progress.step("take a backup"):
@@ -63,7 +63,7 @@ def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:
 
 
 def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Sequence[str], Sequence[str]]:
-    """Read every byte of these backups, or of all, and every record of the WAL. Returns the IDs, and what is wrong."""
+    """Read every byte of these backups (default: all) and every WAL record. Returns the IDs and the problems."""
     service, problems = BackupService.of(cluster, running=False), []
     with started(cluster, Archive.name):
         found = service.read(alone=True)
@@ -85,13 +85,13 @@ def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Se
 
 
 def _verify_wal(service: BackupService, found: Repository) -> list[str]:
-    """Of the current history, and of those that restores have left. The service learns which segments are damaged."""
+    """Verify the current history and those abandoned by restores; report damaged segments to the service."""
     damaged: dict[str, str] = {}
     problems, seen = list[str](), set[tuple[int, int]]()
     for history in dict.fromkeys([found.history, *(found.history_of(each.left) for each in found.restores)]):
         for whole in choice.stretches(found, history):
             if rest := tuple(each for each in whole.segments if each not in seen):
-                problems += _read_all(service, found, history, _from(found, whole, rest[0][1]), damaged)
+                problems += _read_all(service, found, history, _starting_at(found, whole, rest[0][1]), damaged)
             seen |= {*whole.segments}
     with suppress(HaopError):  # the disk may be full
         service.run("damaged", *damaged)
@@ -101,14 +101,14 @@ def _verify_wal(service: BackupService, found: Repository) -> list[str]:
 def _read_all(
     service: BackupService, found: Repository, history: History, wal: Stretch, damaged: dict[str, str]
 ) -> Iterator[str]:
-    """Read a stretch, also behind damage; adds to `damaged`, and yields what is missing at its end."""
+    """Scan the segments, also past damage. Adds to `damaged`, and yields problems about WAL missing at the end."""
     last = wal.segments[-1][1]
     while (scan := service.scan(wal.arguments())).damaged:
         damaged[scan.damaged] = f"segment {scan.damaged} is damaged at {scan.end}"
         number = next(number for key in wal.segments if found.name(*key) == scan.damaged for number in key[1:])
         if number == last:
             return
-        wal = _from(found, wal, number + 1)
+        wal = _starting_at(found, wal, number + 1)
     needed = any(
         history.has(each.timeline, each.end) and found.number(each.start) <= last + 1 and not found.is_alone(each)
         for each in found.backups
@@ -116,11 +116,11 @@ def _read_all(
     if history == found.history and needed:
         if wal.gap:
             yield f"segment {wal.gap} is missing"
-        elif scan.end and (lost := choice.lost_end(found, wal, scan.end)):
+        elif scan.end and (lost := choice.lost_tail_reason(found, wal, scan.end)):
             yield lost
 
 
-def _from(found: Repository, wal: Stretch, number: int) -> Stretch:
+def _starting_at(found: Repository, wal: Stretch, number: int) -> Stretch:
     segments = tuple(each for each in wal.segments if each[1] >= number)
     return replace(wal, start=Lsn(number * found.segment_bytes), segments=segments)
 
@@ -141,9 +141,9 @@ def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
 
 
 def prune(service: BackupService, confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:
-    """Remove the backups that are older than `keep` and not needed, and the WAL before the rest. Returns their ids."""
-    if doomed := service.run("prune", "doomed").split():
-        confirm(doomed)
+    """Remove unneeded backups older than `keep`, and the WAL before the remaining ones. Returns the removed IDs."""
+    if expired := service.run("prune", "doomed").split():
+        confirm(expired)
     with audited(service.cluster.project, "backup prune") as outcome:
         removed = service.run("prune").split()
         outcome.detail = ", ".join(removed) or "nothing"
@@ -151,14 +151,14 @@ def prune(service: BackupService, confirm: Callable[[Sequence[str]], None]) -> S
 
 
 def mark(service: BackupService, name: str, *, kept: bool) -> None:
-    """Keep a backup for ever, or no longer."""
+    """Exempt a backup from pruning, or lift the exemption."""
     with audited(service.cluster.project, "backup keep" if kept else "backup unkeep") as outcome:
         service.run("keep" if kept else "unkeep", name)
         outcome.detail = name
 
 
 def restore_point(cluster: Cluster, name: str) -> str:
-    """Create a restore point; returns its position.
+    """Create a restore point; returns its LSN.
 
     Raises:
         NoPrimary: there is no primary.

@@ -48,21 +48,20 @@ class Archive(Sidecar):
     templates: ClassVar[tuple[str, ...]] = ("backup.sh",)
 
     repository: str  # a folder of this machine, best on another disk
-    host: str | None = None  # with that folder
-    times: tuple[str, ...] = ("03:00",)  # of the day, UTC
+    host: str | None = None  # the host that has that folder
+    times: tuple[str, ...] = ("03:00",)  # times of day, UTC
     full_seconds: float = 7 * _DAY
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
     minimum: int = 2
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
-    accept_same_disk: bool = False  # as that of the database
-    port: int = 0  # it listens on none
-    image: str | None = None  # that of the nodes
+    accept_same_disk: bool = False  # the repository may share the database's disk
+    port: int = 0  # the service does not listen
+    image: str | None = None  # None: the nodes' image
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """The archive, if `haop.toml` has the table."""
         if not given:
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
@@ -94,11 +93,11 @@ class Archive(Sidecar):
 
     @property
     def wal(self) -> PurePosixPath:
-        """See `backup.sh`."""
+        """The folder of the archived WAL."""
         return PurePosixPath(self.repository, "wal")
 
     def service(self, around: Surroundings) -> Service:
-        """The service; the repository has the same path inside it, so that a backup is where `haop.toml` says."""
+        """The repository is mounted at its host path, so that paths in the container match `haop.toml`."""
         users = {key: around.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
         lines = [
             authentication.line(place, user, around.secrets[f"{key}_PASSWORD"])
@@ -148,7 +147,7 @@ class Offsite(Sidecar):
     store: str  # bucket and prefix; or a path
     sftp: str = ""  # user, host and port
     host_keys: tuple[str, ...] = ()
-    endpoint: str = ""  # that of Amazon
+    endpoint: str = ""  # "": Amazon S3
     region: str = ""
     limit: str = "0"  # bytes per second, as rclone writes them; 0: none
     port: int = 0
@@ -156,7 +155,6 @@ class Offsite(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """The copy, if `haop.toml` has the table."""
         if not given:
             return None
         if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it
@@ -187,7 +185,7 @@ class Offsite(Sidecar):
         return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
     def service(self, around: Surroundings) -> Service:
-        """The service; keys and password are in files that only it can read."""
+        """The keys and the password are in files that only the service can read."""
         if not isinstance(archive := around.beside.get(Archive.name), Archive):
             raise BadConfiguration(
                 "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
@@ -212,7 +210,7 @@ class Offsite(Sidecar):
                 "HAOP_REGION": self.region,
                 "HAOP_LIMIT": self.limit,
                 **sftp,
-                # What the schedule removes is older.
+                # Scheduled pruning removes only files older than this.
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},

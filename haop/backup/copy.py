@@ -1,6 +1,6 @@
-"""`haop copy`: a new project with the data of a moment, for staging or a rehearsal.
+"""`haop copy`: creates a new project from a point-in-time restore, for staging or a rehearsal.
 
-Its `haop.toml` and `.env` never name the repository, the store or a pager: only this process knows them.
+Its `haop.toml` and `.env` never name the repository, the store or a notification address.
 """
 
 import re
@@ -28,20 +28,20 @@ _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production
 
 
 def create(
-    source: Cluster, folder: Path, wishes: InitOptions, request: Request, progress: Progress, *, offsite: bool
+    source: Cluster, folder: Path, options: InitOptions, request: Request, progress: Progress, *, offsite: bool
 ) -> tuple[Cluster, Recovery]:
-    """Write the project, and give its first node the restored data; `haop up` then starts it.
+    """Write the project, and give its first node the restored data; `haop up` then starts the cluster.
 
     Args:
-        source: whose backups are read.
-        folder: of the new project; empty or missing.
-        wishes: its name and its first port.
+        source: the cluster whose backups are read.
+        folder: the new project's folder; empty or missing.
+        options: the new cluster's name and first port.
         request: what to restore.
         progress: reports each step.
         offsite: read the store, even if the repository is on this machine.
 
     Raises:
-        HaopError: it failed or was refused; nothing is left of the new project.
+        HaopError: the copy failed or was refused; the new project is removed.
     """
     archive = BackupService.of(source, running=False).archive
     if offsite or not repository_folder.has_backups(Path(archive.repository)):
@@ -50,7 +50,7 @@ def create(
             raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
         OffsiteStore.of(source)
         offsite = True
-    with _new_project(source, folder, wishes) as cluster:
+    with _new_project(source, folder, options) as cluster:
         node = cluster.project.spec.nodes[0].name
         try:
             cluster.runtime.check(cluster.settings())
@@ -67,13 +67,13 @@ def create(
 
 
 @contextmanager
-def _new_project(source: Cluster, folder: Path, wishes: InitOptions) -> Iterator[Cluster]:
+def _new_project(source: Cluster, folder: Path, options: InitOptions) -> Iterator[Cluster]:
     folder, existed = folder.resolve(), folder.exists()
     if existed and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is not an empty folder", hint="name a new one; haop does not overwrite files")
     if source.project.root in folder.parents:
         raise Refused(f"{folder} is inside the project", hint="name a folder beside it, such as ../staging")
-    cluster = Cluster.of(init.write_project(folder, _files(source, folder, wishes)))
+    cluster = Cluster.of(init.write_project(folder, _files(source, folder, options)))
     try:
         yield cluster
     except BaseException:
@@ -85,11 +85,11 @@ def _new_project(source: Cluster, folder: Path, wishes: InitOptions) -> Iterator
         raise
 
 
-def _files(source: Cluster, folder: Path, wishes: InitOptions) -> dict[str, str]:
-    """Those of `haop init`, with what the data need of the source: version, image, database, roles, settings."""
+def _files(source: Cluster, folder: Path, options: InitOptions) -> dict[str, str]:
+    """The files of `haop init`, with the source's version, image, database, roles and settings."""
     old = source.project.spec
-    wishes = replace(wishes, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
-    spec = init.specification(folder, wishes, "compose" if old.deployment.in_containers else "local")
+    options = replace(options, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
+    spec = init.specification(folder, options, "compose" if old.deployment.in_containers else "local")
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
@@ -116,41 +116,41 @@ def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsi
 
 @contextmanager
 def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
-    """No service is started: the script runs apart, where containers have the repository read-only."""
+    """Read the local repository. No service starts: the script runs alone, in containers with a read-only mount."""
     reader = _with_sidecars(source, cluster, BackupService.of(source, running=False).archive)
     render.write(cluster.project, {**cluster.stack(), "backup.sh": reader.stack()["backup.sh"]})
     cluster.runtime.create(cluster.services(), progress.step)
     try:
         yield Origin(replace(BackupService.of(reader, running=False), apart=True), None, progress)
     finally:
-        _forget(reader)
+        _remove_sidecars(reader)
 
 
 @contextmanager
 def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
-    """Into a temporary repository. It stays marked as being fetched, so the service uploads nothing from there."""
-    offsite, place = source.project.spec.sidecars[Offsite.name], cluster.project.state / "fetched"
+    """Fetch into a temporary repository. It stays marked as being fetched, so nothing is uploaded from it."""
+    offsite, fetched = source.project.spec.sidecars[Offsite.name], cluster.project.state / "fetched"
     assert isinstance(offsite, Offsite)
-    place.mkdir(parents=True)
-    reader = _with_sidecars(source, cluster, Archive(repository=str(place), times=(), keep_seconds=None), offsite)
+    fetched.mkdir(parents=True)
+    reader = _with_sidecars(source, cluster, Archive(repository=str(fetched), times=(), keep_seconds=None), offsite)
     render.write(reader.project, reader.stack())
     services, store = reader.services(), OffsiteStore.of(reader)
     try:
         reader.runtime.create(services, progress.step)
         reader.runtime.start(services[Archive.name])
         service = BackupService.of(reader)
-        service.read(alone=True)  # it has taken the folder over
+        service.read(alone=True)  # wait until the service has initialised the folder
         reader.runtime.start(store.service)
         yield Origin(service, store, progress)
     finally:
         with suppress(HaopError):
             reader.runtime.stop(Archive.name)
             store.discard()
-        _forget(reader)
-        shutil.rmtree(place, ignore_errors=True)
+        _remove_sidecars(reader)
+        shutil.rmtree(fetched, ignore_errors=True)
 
 
-def _forget(reader: Cluster) -> None:
+def _remove_sidecars(reader: Cluster) -> None:
     """Remove the services, their scripts and their secrets."""
     for name, sidecar in reader.project.spec.sidecars.items():
         reader.runtime.remove(name)

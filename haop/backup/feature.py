@@ -1,4 +1,4 @@
-"""What backups add to `haop up`, and their findings in `haop status`."""
+"""The hooks of backups in `haop up`, and their findings in `haop status`."""
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
@@ -21,10 +21,10 @@ from haop.model.text import elapsed, size
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
-_LATE = timedelta(minutes=2)
-_UNCOPIED = timedelta(minutes=15)
-_RIVAL = timedelta(days=1)  # for so long after its last write
-_FULL = 0.05  # of the disk
+_MAX_ARCHIVE_DELAY = timedelta(minutes=2)
+_MAX_OFFSITE_DELAY = timedelta(minutes=15)
+_SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
+_MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
 
 class BackupFeature(Feature):
@@ -79,15 +79,15 @@ FEATURE = BackupFeature()
 
 
 def _shares_disk(cluster: Cluster, repository: str) -> bool:
-    """Whether a node's data are on the same device."""
+    """Whether the repository is on the same device as a node's data."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.hosts:
-        # Docker's default place; if its data are elsewhere, this says nothing.
-        return shares_disk(
+        # Docker's default data root; with another one, this finds nothing.
+        return _same_device(
             repository, Path("/var/lib/docker") if spec.deployment.in_containers else cluster.project.state
         )
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]
-    with suppress(HaopError):  # it may not run
+    with suppress(HaopError):  # a container may be stopped
         wanted = {Archive.name: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
         devices = [runtime.containers(name).execute(name, "stat", "-c", "%d", path) for name, path in wanted.items()]
         return len(devices) == 2 and devices[0] == devices[1]
@@ -95,7 +95,7 @@ def _shares_disk(cluster: Cluster, repository: str) -> bool:
 
 
 def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
-    """The problems that the service itself knows of. Pure."""
+    """The findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
     if not found.restorable:
         soon = scheduled and not found.failed
@@ -111,7 +111,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             code="backup-anew",
             severity=Severity.WARNING,
             node=Archive.name,
-            message="the backups have begun anew: what this cluster had before is not in their folder",
+            message="the backup repository was reinitialised; earlier backups are missing",
             hint="is its disk mounted? if the folder is new on purpose, this ends after a week",
         )
     if found.failed:
@@ -122,8 +122,8 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             message=f"the last scheduled backup failed: {found.failed}",
             hint="try again: haop backup",
         )
-    # Either may be well without the other: WAL is copied, and backups are not.
-    late = any(since and now - since > _UNCOPIED for since in (found.copied, found.uncopied_since))
+    # Either can fail alone: WAL may be copied while backups are not.
+    late = any(since and now - since > _MAX_OFFSITE_DELAY for since in (found.copied, found.uncopied_since))
     if late or (found.uncopied and not found.copied):
         last = f"the last complete one is {elapsed(found.copied, now)} old" if found.copied else "there has been none"
         yield Finding(
@@ -141,7 +141,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             message=f"a backup could not be restored for a test: {found.untried}",
             hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
         )
-    if has_primary and found.current and now - found.current > _LATE:
+    if has_primary and found.current and now - found.current > _MAX_ARCHIVE_DELAY:
         yield Finding(
             code="backup-behind",
             severity=Severity.ERROR,
@@ -149,7 +149,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             message=f"no WAL has arrived in the archive for {elapsed(found.current, now)}: newer writes have no backup",
             hint="see why: haop logs --node backup",
         )
-    if found.free_share is not None and found.free_share < _FULL:
+    if found.free_share is not None and found.free_share < _MIN_FREE_SHARE:
         yield Finding(
             code="backup-disk-full",
             severity=Severity.ERROR,
@@ -176,7 +176,7 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
             message=f"a cluster that was restored from the repository has written to it; that is in displaced/{name}",
             hint="if it was a rehearsal, delete that folder of the repository; for the next one: haop copy",
         )
-    if found.rival and now - found.rival[0] < _RIVAL:
+    if found.rival and now - found.rival[0] < _SECOND_WRITER_WINDOW:
         at, line = found.rival
         yield Finding(
             code="offsite-second-writer",
@@ -187,8 +187,8 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
         )
 
 
-def shares_disk(repository: str, data: Path) -> bool:
-    """Whether two folders are on the same device; False if that cannot be seen."""
+def _same_device(repository: str, data: Path) -> bool:
+    """Whether two folders are on the same device; False if one cannot be inspected."""
     try:
         return os.stat(repository).st_dev == data.stat().st_dev  # noqa: PTH116 - a string from haop.toml
     except OSError:

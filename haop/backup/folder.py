@@ -1,4 +1,4 @@
-"""The folder of the backups on this machine, looked at before anything starts."""
+"""Preflight checks of the repository's folder."""
 
 import shlex
 from contextlib import suppress
@@ -12,19 +12,29 @@ from haop.model.service import State
 
 _MARK = "system_identifier"  # see backup.sh
 _FETCHING = "fetching"  # see offsite.sh
-# What an interrupted beginning leaves, and a new disk has.
-_BEGUN = {"README.txt", "wal", "backups", "abandoned", "segment_size", "points", "undone", "lost+found", _FETCHING}
-_OF_SCRIPTS = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
+# Entries left by an interrupted initialisation, or found on a new disk.
+_EXPECTED_ENTRIES = {
+    "README.txt",
+    "wal",
+    "backups",
+    "abandoned",
+    "segment_size",
+    "points",
+    "undone",
+    "lost+found",
+    _FETCHING,
+}
+_SCRIPT_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
 
 
 def check(cluster: Cluster, *, restoring: bool = False) -> None:
-    """Refuse a folder that cannot have the backups; and, unless `restoring`, a new cluster beside those of a lost one.
+    """Refuse an unsuitable folder; unless `restoring`, also refuse a new cluster on a lost cluster's backups.
 
     Raises:
-        Refused: with what to do.
+        Refused: the hint names the fix.
     """
     archive = cluster.project.spec.sidecars.get(Archive.name)
-    if not isinstance(archive, Archive) or cluster.project.spec.hosts:  # Docker on that host looks
+    if not isinstance(archive, Archive) or cluster.project.spec.hosts:  # Docker checks it on that host
         return
     folder, root = Path(archive.repository), cluster.project.root
     if not folder.is_dir():
@@ -34,55 +44,57 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
         raise Refused(f"backup.repository: {folder} is a symbolic link", hint=f"name the folder: {folder.resolve()}")
     if folder.resolve() == root or folder.resolve() in root.parents or root in folder.resolve().parents:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
-    if not restoring and _has(folder, _FETCHING, hidden=False):
-        raise Refused(f"{folder} was being filled from the offsite store", hint="to go on: haop up --from-backup")
+    if not restoring and _has(folder, _FETCHING, if_denied=False):
+        raise Refused(f"{folder} was being filled from the offsite store", hint="to resume: haop up --from-backup")
     if not has_backups(folder):
-        if strange := sorted(each.name for each in folder.iterdir() if _is_strange(each.name)):
+        if unexpected := sorted(each.name for each in folder.iterdir() if _is_unexpected(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
-            raise Refused(f"backup.repository: {folder} has other files, such as {strange[0]}", hint=hint)
+            raise Refused(f"backup.repository: {folder} has other files, such as {unexpected[0]}", hint=hint)
     elif not restoring and _is_empty(cluster):
-        raise _of_lost_cluster(archive)
+        raise _lost_cluster_error(archive)
 
 
-def _is_strange(name: str) -> bool:
-    return name not in _BEGUN and not name.startswith(_OF_SCRIPTS)
+def _is_unexpected(name: str) -> bool:
+    return name not in _EXPECTED_ENTRIES and not name.startswith(_SCRIPT_PREFIXES)
 
 
 def check_on_host(cluster: Cluster) -> None:
-    """The last of these, for a folder of another host, once the containers exist. A silent host may have data.
+    """Refuse a new cluster on a lost cluster's backups on a remote host. The containers must exist.
+
+    An unreachable host may have data, so it prevents the refusal.
 
     Raises:
-        Refused: with what to do.
+        Refused: the hint names the fix.
     """
     archive, spec = cluster.project.spec.sidecars.get(Archive.name), cluster.project.spec
     if not isinstance(archive, Archive) or not spec.hosts:
         return
-    places = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
+    version_files = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
     with suppress(HostSilent):
-        if any(cluster.runtime.containers(name).files.read(name, path) for name, path in places.items()):
+        if any(cluster.runtime.containers(name).files.read(name, path) for name, path in version_files.items()):
             return
         if cluster.runtime.containers(Archive.name).files.read(Archive.name, PurePosixPath(archive.repository, _MARK)):
-            raise _of_lost_cluster(archive)
+            raise _lost_cluster_error(archive)
 
 
-def _of_lost_cluster(archive: Archive) -> Refused:
-    hint = "to go on with their latest state: haop up --from-backup; for a new cluster, name another folder"
+def _lost_cluster_error(archive: Archive) -> Refused:
+    hint = "to restore their latest state: haop up --from-backup; for a new cluster, name another folder"
     return Refused(f"no node has data, and {archive.repository} has the backups of a cluster", hint=hint)
 
 
 def has_backups(folder: Path) -> bool:
-    """Whether the folder is a repository. Once it is one, only the servers' user may be able to look."""
-    return _has(folder, _MARK, hidden=True)
+    """Whether the folder is a repository. A repository may be readable only by the servers' user."""
+    return _has(folder, _MARK, if_denied=True)
 
 
-def _has(folder: Path, name: str, *, hidden: bool) -> bool:
-    """Whether it has that file; `hidden` if this user cannot see that."""
+def _has(folder: Path, name: str, *, if_denied: bool) -> bool:
+    """Whether the folder contains that file; `if_denied` if this user lacks the permission to check."""
     try:
         (folder / name).stat()
     except FileNotFoundError:
         return False
     except PermissionError:
-        return hidden
+        return if_denied
     return True
 
 

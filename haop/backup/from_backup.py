@@ -1,4 +1,4 @@
-"""`haop up --from-backup`: a cluster that has lost all its data begins again with its backups."""
+"""`haop up --from-backup`: recreates a cluster that has lost all its data from its backups."""
 
 import secrets
 from collections.abc import Callable, Iterator, Sequence
@@ -23,35 +23,35 @@ from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
-_LAST_SEGMENTS = 8  # in which the last commit of a line is looked for
+_LAST_SEGMENTS = 8  # segments to scan for the last commit of a line
 _TIMELINE = "timeline-"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """What an operator wants a new cluster to begin with."""
+    """The operator's options for restoring into a new cluster."""
 
     target: Target
     accept_loss: bool = False
     line: str | None = None
-    ask: Callable[[Sequence[Line]], Line]  # which of several is meant
-    confirm: Callable[[str], bool]  # whether to go on although commits may be missing
+    ask: Callable[[Sequence[Line]], Line]  # asks which of several lines to restore
+    confirm: Callable[[str], bool]  # asks whether to continue although commits may be missing
 
 
 class Origin:
-    """The backups that a new cluster begins with."""
+    """The repository or offsite store from which a new cluster is restored."""
 
     def __init__(self, service: BackupService, store: OffsiteStore | None, progress: Progress) -> None:
-        """With a store, the repository of the service is empty, and gets what is needed."""
+        """With a store, the service's repository starts empty, and the needed files are fetched into it."""
         self._service, self._store, self._progress = service, store, progress
         self._line: Line | None = None
         self._fetched: str | None = None  # the first segment
 
     def recovery(self, request: Request) -> Recovery:
-        """Choose line and backup.
+        """Choose the line and the backup.
 
         Raises:
-            Refused: the target cannot be reached, or it is not clear which line is meant.
+            Refused: the target cannot be reached, or the line is ambiguous.
         """
         with self._progress.step("list the offsite store" if self._store else "read the repository"):
             found = self._store.lines() if self._store else self._local_lines()
@@ -63,21 +63,21 @@ class Origin:
             raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
         self._line = line = self._choose(found, request)
         try:
-            made = self._recover(line.repository, request)
-            if request.line is None and (rivals := self._rival_timelines(made)):
-                made = self._recover(request.ask(rivals).repository, request)
-            _ask_if_in_doubt(made, request)
-            made.require_target()
+            recovery = self._recover(line.repository, request)
+            if request.line is None and (concurrent := self._concurrent_timelines(recovery)):
+                recovery = self._recover(request.ask(concurrent).repository, request)
+            _confirm_possible_loss(recovery, request)
+            recovery.require_target()
         except Refused as error:
             if others := [str(each) for each in found if each.name != line.name]:
                 error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
             raise
         if line.born and request.line is None and len(repository.living(found)) == 1:
-            made.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
-        return made
+            recovery.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
+        return recovery
 
     def fetch_rest(self) -> str | None:
-        """Bring the other backups and the older WAL from the store, once the cluster runs; why that failed."""
+        """Fetch the other backups and the older WAL once the cluster runs. Returns the error message, if any."""
         if self._store and self._line and self._fetched:
             try:
                 with self._progress.step("the cluster is running; fetch the other backups from the offsite store"):
@@ -98,7 +98,7 @@ class Origin:
         if request.line and request.line.removeprefix(_TIMELINE).isdecimal():
             timeline = int(request.line.removeprefix(_TIMELINE))
             if timeline in {1, *found[0].repository.histories}:
-                return replace(found[0], repository=_along(found[0].repository, timeline))
+                return replace(found[0], repository=_up_to_timeline(found[0].repository, timeline))
         if request.line:
             line = next((each for each in found if each.name == request.line), None)
             if line is None:
@@ -140,30 +140,30 @@ class Origin:
             first = self._fetched or segment
             self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
 
-    def _rival_timelines(self, made: Recovery) -> Sequence[Line]:
-        """In format 2, a restored cluster wrote to the store of the original, which may have gone on beside it."""
-        content, history = made.repository, made.route.history
-        if history != content.history or made.route.lsn:
+    def _concurrent_timelines(self, recovery: Recovery) -> Sequence[Line]:
+        """In format 2, a restored cluster wrote to the original's store, and both may have run at the same time."""
+        content, history = recovery.repository, recovery.route.history
+        if history != content.history or recovery.route.lsn:
             return ()
         found, born = [], None
         for fork in history.forks:
-            if made.choice.end < fork.at or not (began := _outlived(content, fork)):
+            if recovery.choice.end < fork.at or not (began := _overlap_start(content, fork)):
                 continue
             first = content.number(fork.at)
             self._fetch(content.name(fork.timeline, first))
             commit = _last_commit(self._service, content, content.history_of(fork.timeline), first)
-            # Both have lived at once if the new timeline has a transaction before the last commit of the old one.
+            # Both ran at the same time if the new timeline has a transaction before the last commit of the old one.
             if commit and self._service.scan(choice.stretch(content, history, fork.at).arguments(commit)).stop:
-                along, born = _along(content, fork.timeline), began
-                found.append(Line(name=f"{_TIMELINE}{fork.timeline}", repository=along, commit=commit))
+                truncated, born = _up_to_timeline(content, fork.timeline), began
+                found.append(Line(name=f"{_TIMELINE}{fork.timeline}", repository=truncated, commit=commit))
         if not found:
             return ()
         commit = _last_commit(self._service, content, history, content.number(history.forks[-1].at))
         return [*found, Line(name=f"{_TIMELINE}{history.timeline}", repository=content, born=born, commit=commit)]
 
 
-def _outlived(content: Repository, fork: Fork) -> datetime | None:
-    """When the next timeline was first written, if the one before was written after that; unless a restore left it."""
+def _overlap_start(content: Repository, fork: Fork) -> datetime | None:
+    """When the child timeline was first written, if its parent was written later and no restore abandoned it."""
     own = [each for (timeline, _), each in sorted(content.segments.items()) if timeline == fork.timeline]
     later = [each.written for (timeline, _), each in content.segments.items() if timeline > fork.timeline]
     if not own or not later or own[-1].aside or any(each.left == fork.timeline for each in content.restores):
@@ -171,29 +171,36 @@ def _outlived(content: Repository, fork: Fork) -> datetime | None:
     return min(later) if own[-1].written >= min(later) else None
 
 
-def _ask_if_in_doubt(made: Recovery, request: Request) -> None:
-    """If commits before the target time may be missing, and nothing shows that any is. No data are replaced here."""
-    chosen, (_, until) = made.choice, made.repository.last_segment
-    if made.accept_loss or not made.route.time:
+def _confirm_possible_loss(recovery: Recovery, request: Request) -> None:
+    """Ask if commits before the target time may be missing, without proof. No data are overwritten here."""
+    chosen, (_, until) = recovery.choice, recovery.repository.last_segment
+    if recovery.accept_loss or not recovery.route.time:
         return
     if chosen.missing:
-        doubt = (
+        warning = (
             f"{chosen.missing}. The WAL after that has no commit before the target; if that part has one, it is lost."
         )
-        made.accept_loss = made.may_lack_nothing() and request.confirm(f"{doubt} Before it: {chosen.reached}.")
-    elif chosen.open_ended and made.route.history == made.repository.history and until and until < made.route.time:
-        made.choice = replace(chosen, missing=f"nothing was archived after {local_time(until)}")
-        made.accept_loss = request.confirm(f"{made.choice.missing}, which is before the target: {chosen.reached}.")
+        recovery.accept_loss = recovery.may_be_complete() and request.confirm(f"{warning} Before it: {chosen.reached}.")
+    elif (
+        chosen.open_ended
+        and recovery.route.history == recovery.repository.history
+        and until
+        and until < recovery.route.time
+    ):
+        recovery.choice = replace(chosen, missing=f"nothing was archived after {local_time(until)}")
+        recovery.accept_loss = request.confirm(
+            f"{recovery.choice.missing}, which is before the target: {chosen.reached}."
+        )
 
 
-def _along(content: Repository, timeline: int) -> Repository:
-    """The repository without the timelines after that one."""
+def _up_to_timeline(content: Repository, timeline: int) -> Repository:
+    """The repository without the timelines after `timeline`."""
     restores = tuple(each for each in content.restores if each.left < timeline)
     return replace(content, timeline=timeline, restores=restores, health=replace(content.health, received=None))
 
 
 def _last_commit(service: BackupService, content: Repository, history: History, first: int) -> datetime | None:
-    """Of the WAL from that segment on."""
+    """The time of the last commit in the WAL from segment `first` on."""
     wal = choice.stretch(content, history, Lsn(first * content.segment_bytes))
     return service.scan(wal.arguments()).commit
 
@@ -222,7 +229,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
         if store:
             cluster.runtime.start(store.service)
         origin = Origin(service, store, progress)
-        with _offsite_offered(cluster, offered=store is None):
+        with _with_offsite_hint(cluster, offered=store is None):
             recovery = origin.recovery(request)
             recovery.beside(node, progress, "primary", note_of_new_cluster(recovery))
         outcome.detail = recovery.choice.summary
@@ -232,7 +239,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
 
 
 def note_of_new_cluster(recovery: Recovery) -> str:
-    """For its history file: it is another writer than the cluster that it was restored from."""
+    """The history file's note, which gives the new cluster another writer name than its source."""
     end, _ = recovery.repository.last_segment
     writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
     return repository.note(recovery.repository.history, end, writer)
@@ -249,7 +256,7 @@ def _require_empty(cluster: Cluster) -> None:
 
 @contextmanager
 def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
-    """They are also stopped before: the backup service may still have the lock of the lost cluster."""
+    """Stop the services on error, and on entry: the backup service may hold the lost cluster's lock."""
 
     def stop() -> None:
         for name in (Offsite.name, Archive.name):
@@ -266,7 +273,7 @@ def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
 
 
 @contextmanager
-def _offsite_offered(cluster: Cluster, *, offered: bool) -> Iterator[None]:
+def _with_offsite_hint(cluster: Cluster, *, offered: bool) -> Iterator[None]:
     try:
         yield
     except Refused as error:

@@ -1,4 +1,4 @@
-"""Recovers a copy of the cluster to a target: from the best backup that is sound, with WAL that was read before."""
+"""Point-in-time recovery into a copy of the data directory, from the best undamaged backup and pre-scanned WAL."""
 
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
@@ -10,7 +10,7 @@ from haop.backup import choice
 from haop.backup.choice import Choice, Target
 from haop.backup.config import Archive
 from haop.backup.repository import Backup, Repository, local_time
-from haop.backup.service import BackupService, explained
+from haop.backup.service import BackupService, concise_errors
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
@@ -23,14 +23,14 @@ _ATTEMPTS = 4  # each waits some seconds for the archive
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """What a restored copy has."""
+    """The result of checking a restored copy."""
 
-    whole: bool  # whether pg_amcheck found all indexes sound
-    lines: tuple[str, ...]  # the answer to the query, columns separated by "|"
+    whole: bool  # pg_amcheck found no corrupt index
+    lines: tuple[str, ...]  # the query's result, columns separated by "|"
 
 
 class Recovery:
-    """One recovery. Making it reads the WAL, and changes nothing."""
+    """One recovery. The constructor scans the WAL, and changes nothing."""
 
     def __init__(
         self,
@@ -44,44 +44,44 @@ class Recovery:
         """Choose the backup.
 
         Args:
-            service: has the repository.
-            repository: what it has, or will have once it is fetched.
+            service: gives access to the repository.
+            repository: the repository's contents, including files that are yet to be fetched.
             target: what to restore.
-            accept_loss: go as far as possible if the target cannot be reached.
-            fetch: brings a backup and the WAL after it into the repository.
+            accept_loss: recover as far as possible if the target cannot be reached.
+            fetch: copies a backup and the WAL after it into the repository.
 
         Raises:
-            Refused: no backup leads towards the target.
+            Refused: no backup can be used for the target.
         """
         self.service, self.repository, self.accept_loss, self._fetch = service, repository, accept_loss, fetch
         self.route = choice.route(repository, target, SYSTEM_CLOCK.now())
         self.warnings: list[str] = []
         self._damaged: set[str] = set()
-        self._behind: str | None = None
+        self._archive_lag: str | None = None
         self.choice = self._choose()
 
     @classmethod
     def of_running(cls, cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Self:
-        """With the repository of a cluster whose primary may have commits that are not archived.
+        """Plan a recovery for a running cluster, whose primary may have commits that are not archived yet.
 
         Raises:
-            Refused: the target cannot be reached; with what can.
+            Refused: the target cannot be reached; the hint says what can be restored.
         """
         service = BackupService.of(cluster)
         with progress.step("read the WAL"):
             for _ in range(_ATTEMPTS):
-                made = cls(service, service.read(), target, accept_loss=accept_loss)
-                if not made._is_behind():
+                recovery = cls(service, service.read(), target, accept_loss=accept_loss)
+                if not recovery._archive_is_behind():
                     break
             else:
-                current = made.repository.health.current
+                current = recovery.repository.health.current
                 since = f" since {local_time(current)}" if current else ""
-                made._behind = f"the archive has not received the primary's WAL{since}"
-                made.choice = replace(made.choice, missing=made.choice.missing or made._behind)
-            made.require_target()
-        return made
+                recovery._archive_lag = f"the archive has not received the primary's WAL{since}"
+                recovery.choice = replace(recovery.choice, missing=recovery.choice.missing or recovery._archive_lag)
+            recovery.require_target()
+        return recovery
 
-    def _is_behind(self) -> bool:
+    def _archive_is_behind(self) -> bool:
         health, time = self.repository.health, self.route.time
         if health.complete or not self.choice.open_ended or self.route.history != self.repository.history:
             return False
@@ -95,8 +95,10 @@ class Recovery:
             wal = choice.stretch(self.repository, self.route.history, backup.start)
             scan = self.service.scan(wal.arguments(self.route.time, self.route.lsn, backup.end))
             if found := choice.choose(self.repository, self.route, backup, wal, scan):
-                return replace(found, missing=found.missing or self._behind)
-            self._warn(f"backup {backup.id} cannot be used: {choice.why_not(self.repository, self.route, wal, scan)}")
+                return replace(found, missing=found.missing or self._archive_lag)
+            self._warn(
+                f"backup {backup.id} cannot be used: {choice.rejection_reason(self.repository, self.route, wal, scan)}"
+            )
         hint = "see all damage: haop backup verify"
         raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
 
@@ -104,8 +106,8 @@ class Recovery:
         if text not in self.warnings:
             self.warnings.append(text)
 
-    def may_lack_nothing(self) -> bool:
-        """Whether the WAL after the damage has no transaction before the target time."""
+    def may_be_complete(self) -> bool:
+        """Whether no commit may be lost: the WAL after the damage has no transaction before the target time."""
         if not self.route.time:
             return False
         size, found = self.repository.segment_bytes, self.repository
@@ -121,7 +123,7 @@ class Recovery:
         """Refuse to stop before the target, unless the operator has accepted that.
 
         Raises:
-            Refused: with what is missing, and the best that can be had.
+            Refused: the message names the missing WAL, and the hint the last reachable commit.
         """
         if self.choice.missing and not self.accept_loss:
             problems = "; ".join([*self.warnings, self.choice.missing])
@@ -129,34 +131,34 @@ class Recovery:
             raise Refused(f"cannot restore {self.route.title}: {problems}", hint=hint)
 
     def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes, None, None]:
-        """Recover the copy; what the script prints then. If a backup is damaged, an older one takes its place.
+        """Recover the copy, and yield the script's output. Falls back to an older backup if one is damaged.
 
         Args:
             say: called with each step.
-            purpose: what the script does with the copy; see `recover` there.
-            node: whose data the copy is to replace; None: it is deleted.
+            purpose: what the script does with the copy; see `recover` in `templates/backup/restore.sh`.
+            node: the node whose data the copy will replace; None: the copy is deleted afterwards.
 
         Raises:
-            HaopError: it failed, with the reason; nothing is left of the copy.
+            HaopError: the recovery failed; the copy is deleted.
         """
         damaged: list[str] = []
 
-        def listen(line: str) -> None:
+        def on_line(line: str) -> None:
             if line.startswith("haop: "):
                 say(line.removeprefix("haop: "))
             elif line.removeprefix("damaged ") in self.repository.chain(self.choice.backup):
                 damaged.append(line.removeprefix("damaged "))
 
         if node:
-            state_file.replace(_unplaced(self.service.cluster), node)
+            state_file.replace(_staged_marker(self.service.cluster), node)
         while True:
             self.require_target()
             chosen = self.choice
             arguments = (chosen.backup.id, chosen.timeline, chosen.stop, chosen.fork or "-")
             try:
-                with explained():
+                with concise_errors():
                     words = ("recover", *map(str, arguments), str(self.repository.highest), *purpose)
-                    yield from self.service.run_apart(words, listen, node=node)
+                    yield from self.service.run_apart(words, on_line, node=node)
             except HaopError as error:
                 if not damaged:
                     raise
@@ -168,21 +170,21 @@ class Recovery:
         self._damaged.add(backup)
         self._warn(error.message)
         if not self.service.apart:
-            with suppress(HaopError):  # it fails, and marks the backup: the next one must not build on it
+            with suppress(HaopError):  # verify fails and marks the backup, so that no incremental one builds on it
                 self.service.run("verify", backup)
         self.choice = self._choose()
 
     def audit(self, database: str, query: str, say: Callable[[str], None]) -> Audit:
-        """Restore a copy in a place of its own, check its indexes, ask it something, and delete it."""
+        """Restore a temporary copy, check its indexes, run a query on it, and delete it."""
         with closing(self.run(say, "audit", database, query)) as pieces:
             state, *lines = b"".join(pieces).decode().splitlines()
         return Audit(state == "whole", tuple(lines))
 
     def beside(self, node: str, progress: Progress, *purpose: str) -> None:
-        """Recover the copy beside the data of a node, and examine it before it replaces them.
+        """Recover the copy next to a node's data directory, and check it before it replaces that directory.
 
         Raises:
-            Refused: one of its databases cannot be opened; the copy is deleted.
+            Refused: a database of the copy cannot be opened; the copy is deleted.
         """
         with progress.step(f"recover {self.route.title}") as say:
             lines = b"".join(self.run(say, *purpose, node=node)).decode().splitlines()
@@ -206,14 +208,14 @@ class Recovery:
 
     @property
     def remarks(self) -> list[str]:
-        """What an operator has to know besides the summary."""
+        """The warnings to print with the summary."""
         missing, reached = self.choice.missing, self.choice.reached
         return [*self.warnings, *([f"{missing}: the restore ends before that ({reached})"] if missing else [])]
 
 
 def discard_unplaced(cluster: Cluster, progress: Progress) -> None:
-    """Once no node is to begin with it any more, delete the copy that an interrupted command has left."""
-    record = _unplaced(cluster)
+    """Delete the staged copy that an interrupted command left, once no node needs it any more."""
+    record = _staged_marker(cluster)
     node = record.read_text(encoding="utf-8") if record.exists() else ""
     if Archive.name in cluster.project.spec.sidecars and node in cluster.services():
         with progress.step("clean up after the restore"):
@@ -222,11 +224,11 @@ def discard_unplaced(cluster: Cluster, progress: Progress) -> None:
 
 
 def _discard(service: BackupService, node: str) -> None:
-    with explained():
+    with concise_errors():
         for _ in service.run_apart(("discard-copy",), lambda _: None, node=node):
             pass
 
 
-def _unplaced(cluster: Cluster) -> Path:
-    """Names the node beside whose data a copy may be."""
+def _staged_marker(cluster: Cluster) -> Path:
+    """The state file that names the node that may have a staged copy."""
     return cluster.project.state / "restoring"

@@ -1,4 +1,7 @@
-"""What a repository has, as `backup.sh state` prints it; `offsite.sh list` prints the same of a store. Pure."""
+"""The contents of a backup repository, parsed from `backup.sh state` or, for a store, `offsite.sh list`. Pure.
+
+A "line" is the backups and WAL that one cluster has written. A cluster restored from backups starts a new line.
+"""
 
 import re
 from collections import defaultdict
@@ -23,7 +26,7 @@ _SEGMENT = re.compile(
 )
 _SECOND = timedelta(seconds=1)  # the time of a file is known to the second
 _SEGMENT_SIZES = {str(2**power) for power in range(20, 31)}
-_OF_BACKUP = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
+_BACKUP_FILE = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
 _ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
 
 ORIGINAL_LINE = "original"  # the line of the cluster that was not restored from backups
@@ -32,11 +35,11 @@ _NEVER = datetime.min.replace(tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """A restore of the whole cluster: until then, the cluster was on another timeline."""
+    """A restore of the whole cluster, which abandoned the timeline `left`."""
 
     at: datetime
     left: int
-    end: Lsn | None = None  # that timeline had WAL at least until there
+    end: Lsn | None = None  # the abandoned timeline had WAL at least up to this LSN
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +48,14 @@ class History:
 
     timeline: int
     forks: tuple[Fork, ...] = ()  # the end of each ancestor, the oldest first
-    restore: Restore | None = None  # that began this timeline
+    restore: Restore | None = None  # the restore that started this timeline
     writer: str = ORIGINAL  # see writer.sh
 
     @classmethod
     def parse(cls, timeline: int, lines: Sequence[str]) -> Self | None:
-        """Read a history file; None if it is damaged, or only holds the place of another node's timeline.
+        """Parse a history file; None if it is damaged, or only a placeholder for another node's timeline.
 
-        After a recovery along a timeline to a position before it began, the file has ends that were never reached.
+        After a recovery to an LSN before its target timeline began, the file has forks that were never reached.
 
         >>> History.parse(3, ["1 0/5000000 promoted", "2 0/3000000 restored"]).forks
         (Fork(timeline=1, at=Lsn(position=50331648)),)
@@ -74,7 +77,7 @@ class History:
         return cls(timeline, tuple(forks), own, next((note[4] for note in reversed(notes) if note), ORIGINAL))
 
     def end_of(self, timeline: int) -> Lsn | None:
-        """Where this history leaves an ancestor."""
+        """The LSN at which this history forks from an ancestor timeline."""
         return next((fork.at for fork in self.forks if fork.timeline == timeline), None)
 
     def has(self, timeline: int, lsn: Lsn) -> bool:
@@ -83,7 +86,7 @@ class History:
         return timeline == self.timeline or (end is not None and lsn <= end)
 
     def timeline_at(self, lsn: Lsn) -> int:
-        """The timeline of the record that begins there."""
+        """The timeline of the record that starts at `lsn`."""
         return next((fork.timeline for fork in self.forks if lsn < fork.at), self.timeline)
 
     def timeline_of(self, number: int, size: int) -> int:
@@ -92,11 +95,11 @@ class History:
 
 
 def note(before: History, end: Lsn, writer: str) -> str:
-    """What a restore writes into the history file of its timeline; the script puts the time in front.
+    """The note that a restore writes into its timeline's history file; the script prepends the time.
 
     Args:
-        before: the history that it leaves.
-        end: until where that has WAL, at least.
+        before: the history that the restore abandons.
+        end: that history has WAL at least up to this LSN.
         writer: the name of the restored cluster.
     """
     return f"left={before.timeline} end={end} writer={writer} after={before.writer}"
@@ -104,29 +107,29 @@ def note(before: History, end: Lsn, writer: str) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backup:
-    """A base backup: a copy of the data directory, or what has changed since its parent."""
+    """A base backup: full, or incremental on its parent."""
 
-    id: str  # when it began, UTC
+    id: str  # the start time, UTC
     parent: str | None
     timeline: int
     start: Lsn  # recovery needs the WAL from here
-    end: Lsn  # and at least until there
+    end: Lsn  # and at least up to here
     kibibytes: int  # of its data
     ended: datetime
     stored_bytes: int | None = None  # None: it is not compressed
     kept: bool = False  # never removed
-    drilled: bool = False  # the last that a drill has restored: not removed either
-    sound: bool = True  # no damage is known of it or its parents
+    drilled: bool = False  # the last backup that a drill restored; never removed
+    sound: bool = True  # no known damage in it or its parents
 
     @property
     def at(self) -> datetime:
-        """When it began."""
-        return _begun(self.id)
+        """The start time."""
+        return _start_time(self.id)
 
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A file of WAL."""
+    """A WAL segment file."""
 
     whole: bool
     written: datetime
@@ -145,48 +148,48 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """The moments that can be restored with WAL that has no gap, and its backups."""
+    """A period that can be restored from WAL without gaps, and its backups."""
 
     begin: datetime
     end: datetime
     backups: tuple[Backup, ...]
 
     def __str__(self) -> str:
-        begin = self.begin + timedelta(microseconds=999_999)  # the printed second has to be possible
+        begin = self.begin + timedelta(microseconds=999_999)  # round up: the printed second must be restorable
         return f"{local_time(begin)} to {local_time(max(begin, self.end))}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
-    """What `backup.sh health` prints."""
+    """The output of `backup.sh health`."""
 
-    current: datetime | None = None  # all WAL until then is there
-    received: tuple[int, Lsn] | None = None  # the primary's timeline and position at that moment
-    complete: bool = False  # that moment is now
-    restorable: bool = True  # whether a backup leads to the present
-    newest: datetime | None = None  # when the newest of these was begun
-    anew: bool = False  # begun less than a week ago, although the cluster had an archive
-    copied: datetime | None = None  # all that was there then is also in the offsite store
-    elsewhere: str = ""  # the newest backup there
-    uncopied: str | None = None  # why a later copy has failed
+    current: datetime | None = None  # all WAL up to this time is archived
+    received: tuple[int, Lsn] | None = None  # the primary's timeline and LSN at `current`
+    complete: bool = False  # the archive has caught up with the primary
+    restorable: bool = True  # a backup can be recovered to the present
+    newest: datetime | None = None  # the start of the newest such backup
+    anew: bool = False  # within the last week, although the cluster had an archive before
+    copied: datetime | None = None  # the offsite store is complete up to this time
+    elsewhere: str = ""  # the newest backup in the offsite store
+    uncopied: str | None = None  # why a later offsite copy failed
     uncopied_since: datetime | None = None
-    untried: str | None = None  # why the last test has failed
+    untried: str | None = None  # why the last restore test failed
     failed: str | None = None  # why the last scheduled backup has failed
     free_bytes: int | None = None  # of the disk
     free_share: float | None = None
     conflict: str | None = None  # why this cluster must not write to the repository
-    displaced: tuple[str, ...] = ()  # clusters that have written to it, and whose files were put apart
+    displaced: tuple[str, ...] = ()  # other clusters that wrote to it; their files are in `displaced/`
     rival: tuple[datetime, str] | None = None  # when another cluster last wrote to the offsite store, and its line
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Repository:
-    """Backups, WAL and the histories that lead through it."""
+    """The backups, WAL segments and timeline histories of a repository."""
 
     backups: tuple[Backup, ...] = ()  # the oldest first
     unreadable: tuple[str, ...] = ()  # backups without a readable .info
     segments: Mapping[tuple[int, int], Segment] = field(default_factory=dict)  # by timeline and number
-    damaged: frozenset[str] = frozenset()  # names of segments, as `haop backup verify` has found them
+    damaged: frozenset[str] = frozenset()  # names of segments that `haop backup verify` found damaged
     histories: Mapping[int, History] = field(default_factory=dict)
     restores: tuple[Restore, ...] = ()  # the oldest first
     points: tuple[Point, ...] = ()
@@ -201,16 +204,16 @@ class Repository:
 
     @property
     def history(self) -> History:
-        """That of the newest timeline; if its history file is lost, that of the last one before it."""
+        """The history of the newest timeline; see `history_of`."""
         return self.history_of(self.timeline)
 
     def history_of(self, timeline: int) -> History:
-        """That of a timeline; if its history file is lost, that of the last one before it."""
+        """The history of a timeline; if its history file is lost, the history of the closest earlier one."""
         known = max((each for each in self.histories if each <= timeline), default=None)
         return self.histories[known] if known else History(1)
 
     def number(self, lsn: Lsn) -> int:
-        """The number of the segment that has this position."""
+        """The number of the segment that contains `lsn`."""
         return lsn.position // self.segment_bytes
 
     def name(self, timeline: int, number: int) -> str:
@@ -218,13 +221,13 @@ class Repository:
         return Lsn(number * self.segment_bytes).segment(timeline, self.segment_bytes)
 
     def numbers(self, history: History) -> list[int]:
-        """The segments of a history that are there, in order."""
+        """The numbers of a history's archived segments, in order."""
         size = self.segment_bytes
         return sorted(number for timeline, number in self.segments if history.timeline_of(number, size) == timeline)
 
     @property
     def last_segment(self) -> tuple[Lsn, datetime | None]:
-        """Where the last segment of the current history begins, and until when the archive is known to be complete."""
+        """The start of the current history's last segment, and the time up to which the archive is complete."""
         number = max(self.numbers(self.history), default=0)
         last = self.segments.get((self.history.timeline_of(number, self.segment_bytes), number))
         known = filter(None, (last.written + _SECOND if last else None, self.health.current))
@@ -236,11 +239,11 @@ class Repository:
         return [*(self.chain(parent) if parent else ()), backup.id]
 
     def is_usable(self, backup: Backup) -> bool:
-        """Whether it is undamaged and belongs to the current history."""
+        """Whether the backup is undamaged and belongs to the current history."""
         return backup.sound and self.history.has(backup.timeline, backup.end)
 
     def is_alone(self, backup: Backup) -> bool:
-        """Whether it has outlived the WAL after it, because it or one of its children is kept."""
+        """Whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
         kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled)
@@ -248,7 +251,7 @@ class Repository:
 
     @property
     def ranges(self) -> tuple[Range, ...]:
-        """What can be restored, the oldest first."""
+        """The restorable periods, the oldest first."""
         found, stretches = [], [*self._stretches()]
         for first, last in stretches:
             usable = tuple(
@@ -265,24 +268,24 @@ class Repository:
         return tuple(found)
 
     def _stretches(self) -> Iterator[tuple[int, int]]:
-        """The first and the last segment of each stretch of the current history without a gap or known damage."""
-        history, first, last, goes_on = self.history, None, 0, False
+        """The first and last segment of each run of the current history without a gap or known damage."""
+        history, first, last, continues = self.history, None, 0, False
         for number in self.numbers(history):
             timeline = history.timeline_of(number, self.segment_bytes)
-            if first is not None and not (goes_on and number == last + 1):
+            if first is not None and not (continues and number == last + 1):
                 yield first, last
                 first = None
             if self.name(timeline, number) in self.damaged:
-                goes_on = False
+                continues = False
             else:
                 first, last = number if first is None else first, number
-                goes_on = self.segments[timeline, number].whole
+                continues = self.segments[timeline, number].whole
         if first is not None:
             yield first, last
 
 
 def parse(lines: Iterable[str]) -> Repository:
-    """Read what the script prints. A damaged line counts as one that is missing: the files are not to be trusted."""
+    """Parse the output of `backup.sh state`. Damaged lines are ignored, because the files are untrusted."""
     lines = [*lines]
     texts: dict[str, list[str]] = defaultdict(list)
     files: list[tuple[str, int, datetime]] = []
@@ -294,7 +297,7 @@ def parse(lines: Iterable[str]) -> Repository:
                     texts[path] += text
                 case ["file", path, rest]:
                     length, written = rest.split()
-                    files.append((path, int(length), _moment(written)))
+                    files.append((path, int(length), _parse_time(written)))
                 case ["format", number]:
                     values["format"] = int(number)
                 case ["place", *words]:
@@ -324,40 +327,40 @@ def parse(lines: Iterable[str]) -> Repository:
 
 
 def parse_health(lines: Iterable[str]) -> Health:
-    """Read the lines of `backup.sh health`; others are ignored."""
+    """Parse the lines of `backup.sh health`; other lines are ignored."""
     values: dict[str, Any] = {}
     for line in lines:
         with suppress(ValueError):
             match line.split():
                 case ["current", at, timeline, lsn]:
-                    values |= {"current": _moment(at), "received": (int(timeline), Lsn.parse(lsn))}
+                    values |= {"current": _parse_time(at), "received": (int(timeline), Lsn.parse(lsn))}
                 case ["current" | "copied" as name, at]:
-                    values[name] = _moment(at)
+                    values[name] = _parse_time(at)
                 case ["free", free, total]:
                     values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
                 case ["restorable", *backup]:
-                    values |= {"restorable": bool(backup), "newest": _begun(backup[0]) if backup else None}
+                    values |= {"restorable": bool(backup), "newest": _start_time(backup[0]) if backup else None}
                 case ["anew" | "complete" as name, _]:
                     values[name] = True
                 case ["uncopied", at, *words]:
-                    values |= {"uncopied": " ".join(words), "uncopied_since": _moment(at)}
+                    values |= {"uncopied": " ".join(words), "uncopied_since": _parse_time(at)}
                 case ["failed" | "untried" | "elsewhere" | "conflict" as name, *words]:
                     values[name] = " ".join(words)
                 case ["displaced", name]:
                     values["displaced"] = (*values.get("displaced", ()), name)
                 case ["rival", at, name]:
-                    values["rival"] = _moment(at), name
+                    values["rival"] = _parse_time(at), name
     return Health(**values)
 
 
 def parse_backup(info: str) -> Backup:
-    """Read the line of an .info file; more words may follow.
+    """Parse the line of an .info file; extra fields are ignored.
 
     Raises:
-        ValueError: it is damaged.
+        ValueError: the line is damaged.
     """
     name, parent, timeline, start, end, size, ended = info.split()[:7]
-    _begun(name)
+    _start_time(name)
     return Backup(
         id=name,
         parent=None if parent == "-" else parent,
@@ -365,13 +368,68 @@ def parse_backup(info: str) -> Backup:
         start=Lsn.parse(start),
         end=Lsn.parse(end),
         kibibytes=int(size),
-        ended=_moment(ended),
+        ended=_parse_time(ended),
     )
 
 
 def local_time(moment: datetime) -> str:
-    """In the operator's time zone: at night nobody wants to calculate. `haop restore --to-time` accepts it."""
+    """Format a time in the operator's time zone, in a form that `haop restore --to-time` accepts."""
     return moment.astimezone().isoformat(" ", "seconds")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Line:
+    """The backups and WAL that one cluster has written."""
+
+    name: str
+    repository: Repository
+    born: datetime | None = None  # when it was restored; None: it is the original
+    alive: datetime | None = None  # when it last wrote
+    commit: datetime | None = None  # its last commit, if a scan has found it
+
+    def __str__(self) -> str:
+        origin = f"restored from backups at {local_time(self.born)}" if self.born else "the first cluster"
+        if self.commit:
+            return f"{self.name}: {origin}; last commit at {local_time(self.commit)}"
+        return f"{self.name}: {origin}" + (f"; last written at {local_time(self.alive)}" if self.alive else "")
+
+
+def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
+    """Parse the output of `offsite.sh list`: the lines that have backups or WAL, the oldest first."""
+    sections: list[tuple[list[str], list[str]]] = []
+    for text in printed:
+        if text.startswith("line "):
+            sections.append((text.split()[1:], []))
+        elif sections:
+            sections[-1][1].append(text)
+    found = []
+    for (name, *times), texts in sections:
+        content = parse(texts)
+        seconds = [int(each) for each in times if each.isdecimal() and len(each) <= 10]
+        born, alive = (datetime.fromtimestamp(each, UTC) for each in seconds) if len(seconds) == 2 else (None, None)
+        # A store of format 2 has no file "writer".
+        alive = alive or max((each.written for each in content.segments.values()), default=None)
+        if name != ORIGINAL_LINE:
+            born = born or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+        if content.segments or content.backups:
+            found.append(Line(name=name, repository=content, born=None if name == ORIGINAL_LINE else born, alive=alive))
+    return sorted(found, key=lambda line: line.born or _NEVER)
+
+
+def living(lines: Sequence[Line]) -> Sequence[Line]:
+    """The lines that may be production. A line has ended if another was created after its last write."""
+    return [
+        line
+        for line in lines
+        if not any(other is not line and other.born and other.born >= (line.alive or _NEVER) for other in lines)
+    ] or lines[-1:]
+
+
+def obvious(lines: Sequence[Line]) -> Line | None:
+    """The oldest line, if it also has the latest commit: it then outlived the clusters restored from it."""
+    oldest, *others = sorted(lines, key=lambda line: line.born or _NEVER)
+    is_last = oldest.commit and all((other.commit or other.alive or _NEVER) < oldest.commit for other in others)
+    return oldest if is_last else None
 
 
 def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tuple[int, int], Segment]:
@@ -394,17 +452,17 @@ def _histories(texts: Mapping[str, Sequence[str]]) -> dict[int, History]:
 def _backups(
     texts: Mapping[str, Sequence[str]], files: Sequence[tuple[str, int, datetime]], histories: Iterable[History]
 ) -> tuple[tuple[Backup, ...], tuple[str, ...]]:
-    """Those that have files, and the IDs of those whose .info is missing or damaged."""
+    """The backups that have files, and the IDs of backups whose .info is missing or damaged."""
     contents: dict[str, dict[str, int]] = defaultdict(dict)
     for path, size, _ in files:
-        if match := _OF_BACKUP.fullmatch(path):
+        if match := _BACKUP_FILE.fullmatch(path):
             contents[match[1]][match[2]] = size
     forks = {(str(fork.timeline), fork.at) for history in histories for fork in history.forks}
     found: dict[str, Backup] = {}
     for name, sizes in sorted(contents.items()):
         with suppress(ValueError):
             backup = parse_backup(" ".join(texts.get(f"backups/{name}.info", ())))
-            # Format 2 has this mark also for a backup whose history a restore has left; it is sound.
+            # Format 2 has this mark also for a backup whose history a restore abandoned; it is undamaged.
             mark = texts.get(f"backups/{name}.unusable")
             left = _ENDS_AT.match(" ".join(mark or ()))
             unmarked = mark is None or (left is not None and (left[1], Lsn.parse(left[2])) in forks)
@@ -424,21 +482,21 @@ def _points(lines: Sequence[str]) -> Iterator[Point]:
     for line in lines:
         with suppress(ValueError):
             lsn, at, name, timeline = line.split()
-            yield Point(name, Lsn.parse(lsn), _moment(at), int(timeline))
+            yield Point(name, Lsn.parse(lsn), _parse_time(at), int(timeline))
 
 
 def _undone(lines: Sequence[str]) -> Iterator[Restore]:
     for line in lines:
         with suppress(ValueError):
             _, until, timeline = line.split()
-            yield Restore(_moment(until), int(timeline))
+            yield Restore(_parse_time(until), int(timeline))
 
 
-def _begun(backup: str) -> datetime:
+def _start_time(backup: str) -> datetime:
     return datetime.strptime(backup, _ID).replace(tzinfo=UTC)
 
 
-def _moment(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     """Seconds since 1970, or a time in UTC as rclone prints it."""
     if "T" in text:
         return datetime.fromisoformat(text).replace(tzinfo=UTC)
@@ -446,58 +504,3 @@ def _moment(text: str) -> datetime:
         return datetime.fromtimestamp(float(text), UTC)
     except (OverflowError, OSError) as error:
         raise ValueError(text) from error
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Line:
-    """What one cluster has written."""
-
-    name: str
-    repository: Repository
-    born: datetime | None = None  # None: it is the original
-    alive: datetime | None = None  # when it last wrote
-    commit: datetime | None = None  # its last one, if that was looked for and found
-
-    def __str__(self) -> str:
-        origin = f"restored from backups at {local_time(self.born)}" if self.born else "the first cluster"
-        if self.commit:
-            return f"{self.name}: {origin}; last commit at {local_time(self.commit)}"
-        return f"{self.name}: {origin}" + (f"; last written at {local_time(self.alive)}" if self.alive else "")
-
-
-def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
-    """Read what `offsite.sh list` prints: the lines that have anything, the oldest first."""
-    sections: list[tuple[list[str], list[str]]] = []
-    for text in printed:
-        if text.startswith("line "):
-            sections.append((text.split()[1:], []))
-        elif sections:
-            sections[-1][1].append(text)
-    found = []
-    for (name, *times), texts in sections:
-        content = parse(texts)
-        seconds = [int(each) for each in times if each.isdecimal() and len(each) <= 10]
-        born, alive = (datetime.fromtimestamp(each, UTC) for each in seconds) if len(seconds) == 2 else (None, None)
-        # A store of format 2 has no file "writer".
-        alive = alive or max((each.written for each in content.segments.values()), default=None)
-        if name != ORIGINAL_LINE:
-            born = born or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
-        if content.segments or content.backups:
-            found.append(Line(name=name, repository=content, born=None if name == ORIGINAL_LINE else born, alive=alive))
-    return sorted(found, key=lambda line: line.born or _NEVER)
-
-
-def living(lines: Sequence[Line]) -> Sequence[Line]:
-    """Those that may be production: a line has ended if another one was born after it last wrote."""
-    return [
-        line
-        for line in lines
-        if not any(other is not line and other.born and other.born >= (line.alive or _NEVER) for other in lines)
-    ] or lines[-1:]
-
-
-def obvious(lines: Sequence[Line]) -> Line | None:
-    """The oldest line if it also has the last commit: it has outlived what was restored from it."""
-    oldest, *others = sorted(lines, key=lambda line: line.born or _NEVER)
-    is_last = oldest.commit and all((other.commit or other.alive or _NEVER) < oldest.commit for other in others)
-    return oldest if is_last else None

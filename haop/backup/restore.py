@@ -1,4 +1,4 @@
-"""`haop restore`: the whole cluster as it was, from its backups. The data of today are kept."""
+"""`haop restore` of the whole cluster, which keeps the current data, and `haop rebuild --from-backup`."""
 
 import shlex
 from contextlib import suppress
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a restore will do."""
+    """The plan of a restore."""
 
     recovery: Recovery
     node: str  # the primary with the restored data
@@ -46,7 +46,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     """Choose the backup and the node, and read the WAL; changes nothing.
 
     Raises:
-        Refused: there are no backups, or the target cannot be reached with them.
+        Refused: there are no backups, or the target cannot be reached.
         NoPrimary: there is no primary.
     """
     BackupService.of(cluster, running=False)
@@ -63,7 +63,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
 
 
 def require_hosts(cluster: Cluster) -> None:
-    """Refuse while the state of a node is unknown: it could go on with its old data."""
+    """Refuse while the state of a node is unknown: the node could keep running with its old data."""
     for node in cluster.project.spec.nodes:
         if (found := cluster.runtime.state(node.name)).state is State.UNKNOWN:
             hint = "if it is gone for good, remove its node from haop.toml, then: haop up --prune"
@@ -71,10 +71,10 @@ def require_hosts(cluster: Cluster) -> None:
 
 
 def home(cluster: Cluster, primary: str) -> str:
-    """The node that begins with the restored data: the primary, or over several hosts one where the backups are.
+    """The node that gets the restored data: the primary, or with several hosts a node on the backup host.
 
     Raises:
-        Refused: there is none.
+        Refused: the backup host has no node.
     """
     spec = cluster.project.spec
     if not spec.hosts:
@@ -92,12 +92,12 @@ class Restoring:
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         self._cluster = cluster
         self._plan = plan
-        self._begun: datetime | None = None  # the replacement of the data
+        self._replacing_since: datetime | None = None  # when the data directories began to be replaced
         self._placed = False
         self._old: tuple[str, str] | None = None
 
     def run(self, progress: Progress, consent: up.Consent) -> status.Assessment:
-        """Recover the data beside those of today, while the cluster works. Then replace them, and start the cluster.
+        """Recover a copy while the cluster runs. Then replace the current data with it, and start the cluster.
 
         Raises:
             HaopError: the recovery failed, and nothing was changed; or `haop up` has to complete the start.
@@ -119,10 +119,10 @@ class Restoring:
                     raise HaopError("another node is the primary now; nothing was changed", hint=hint)
                 require_hosts(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
-                    self._begun = SYSTEM_CLOCK.now()
+                    self._replacing_since = SYSTEM_CLOCK.now()
                     self._old = restorable(cluster).activate_restored_data(node, primary.name)
                     self._placed = True
-                # The history file has the time at which the copy was ready, and the old data have served until now.
+                # The history file has the time at which the copy was ready, but the old data were in use until now.
                 with suppress(HaopError):  # the disk may be full
                     since = recovery.choice.commit or recovery.choice.backup.ended
                     recovery.service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))
@@ -130,8 +130,8 @@ class Restoring:
 
     @property
     def interrupted(self) -> str:
-        """What an operator has to know who has pressed Ctrl-C."""
-        if self._begun is None:
+        """The message for an operator who pressed Ctrl-C."""
+        if self._replacing_since is None:
             return "nothing was changed"
         runtime = self._cluster.runtime
         replacing = not runtime.data or runtime.data.replacing(self._plan.node)
@@ -141,31 +141,31 @@ class Restoring:
 
     @property
     def old_data(self) -> str | None:
-        """Where the data of before are, and how to delete them."""
-        if not (found := self._old or self._told()):
+        """A message that says where the old data are, and how to delete them."""
+        if not (found := self._old or self._old_data_from_log()):
             return None
         (node, folder), spec = found, self._cluster.project.spec
         inside = f"docker exec {spec.name}-{node}-1 " if spec.deployment.in_containers else ""
         where = f"on host {spec.host_of(node)}: " if spec.hosts else ""
         return f"the old data are kept; to delete them: {where}{inside}rm -rf {shlex.quote(folder)}"
 
-    def _told(self) -> tuple[str, str] | None:
-        """What the node has said of them when it started."""
+    def _old_data_from_log(self) -> tuple[str, str] | None:
+        """The node and the folder of the old data, as the node logged it at startup."""
         lines = self._cluster.runtime.logs([self._plan.node], newest_first=True)
-        since = takewhile(lambda line: self._begun is not None and line.at >= self._begun, lines)
-        said = (line.message.partition("those of before are in ")[2] for line in since if line.is_decision)
-        return next(((self._plan.node, folder) for folder in said if folder), None)
+        since = takewhile(lambda line: self._replacing_since is not None and line.at >= self._replacing_since, lines)
+        folders = (line.message.partition("those of before are in ")[2] for line in since if line.is_decision)
+        return next(((self._plan.node, folder) for folder in folders if folder), None)
 
 
 def restorable(cluster: Cluster) -> Restorable:
-    """Its engine, if that can begin with restored data."""
+    """The cluster's engine, if it can start from restored data."""
     if not isinstance(cluster.engine, Restorable):
         raise Refused("this engine cannot begin with restored data", hint="restore a table: haop restore --table")
     return cluster.engine
 
 
 def plan_seed(cluster: Cluster) -> str:
-    """What `haop rebuild --from-backup` adds to the plan.
+    """The sentence that `haop rebuild --from-backup` adds to the plan.
 
     Raises:
         Refused: no backup can be restored.
@@ -177,7 +177,7 @@ def plan_seed(cluster: Cluster) -> str:
 
 
 def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
-    """Put a recovered backup beside the node's data. If that fails, the node clones the primary; returns why."""
+    """Stage a recovered backup for a standby, and return warnings. On failure the node clones the primary."""
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     # The copy ends with the last commit, and the primary must still have the WAL after that.

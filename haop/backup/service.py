@@ -1,4 +1,4 @@
-"""The services `backup` and `offsite`: haop runs their scripts once more beside them."""
+"""Runs commands of `backup.sh` and `offsite.sh`, the scripts of the services `backup` and `offsite`."""
 
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -16,26 +16,26 @@ from haop.model.service import Service, State
 from haop.operations import render
 from haop.system.progress import UNSEEN
 
-_REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # what follows the last of these
+_REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
 _SCRIPT = "backup.sh"
 
 
 @dataclass(frozen=True, slots=True)
 class BackupService:
-    """The service that has the repository of a cluster."""
+    """The service that owns a cluster's repository."""
 
     cluster: Cluster
     archive: Archive
     service: Service
-    apart: bool = False  # it does not run, and may only read: the repository is another cluster's
-    within: tuple[str, ...] = ()  # for the script: another repository inside this one
+    apart: bool = False  # the service does not run, and scripts only read: the repository is another cluster's
+    subrepository: tuple[str, ...] = ()  # script arguments that select a nested repository
 
     @classmethod
     def of(cls, cluster: Cluster, *, running: bool = True) -> Self:
-        """The one that `haop.toml` names. With `running`, it has to run.
+        """The service configured in `haop.toml`. With `running`, it must be running.
 
         Raises:
-            Refused: there is none, or it does not run.
+            Refused: backups are not configured, or the service is not running.
         """
         archive = cluster.project.spec.sidecars.get(Archive.name)
         if not isinstance(archive, Archive):
@@ -46,31 +46,31 @@ class BackupService:
         return cls(cluster, archive, cluster.services()[Archive.name])
 
     def displaced(self, writer: str) -> Self:
-        """The same for what another cluster had written to the repository."""
-        return replace(self, within=("in", f"displaced/{writer}"))
+        """The same service, for the files that another cluster wrote to the repository."""
+        return replace(self, subrepository=("in", f"displaced/{writer}"))
 
     def run(self, *arguments: str) -> str:
-        """Run its script; what that prints.
+        """Run the script, and return its output.
 
         Raises:
-            HaopError: it failed, with the reason.
+            HaopError: the script failed.
         """
-        with explained():
+        with concise_errors():
             if self.apart:
                 return b"".join(self.run_apart(arguments, lambda _: None)).decode(errors="replace")
-            return self.cluster.runtime.run_script(self.service, *self.within, *arguments)
+            return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
 
     def run_apart(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """See `Repeatable`."""
-        return self.cluster.runtime.run_apart(self.service, (*self.within, *arguments), listen, node=node)
+        """Run the script outside the running service, and yield its output."""
+        return self.cluster.runtime.run_apart(self.service, (*self.subrepository, *arguments), listen, node=node)
 
     def read(self, *, alone: bool = False) -> Repository:
-        """What is there. Unless `alone`, the script first waits a moment for the primary's newest WAL.
+        """The repository's contents. Unless `alone`, the script first waits briefly for the primary's newest WAL.
 
         Raises:
-            Refused: the service runs with another folder than that of `haop.toml`, or with the script of a release.
+            Refused: the service runs with another folder than `haop.toml` names, or with an older haop's script.
         """
         arguments = ("state", *(["alone"] if alone else []))
         found = repository.parse(self.run(*arguments).splitlines())
@@ -79,12 +79,12 @@ class BackupService:
                 raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
-        if found.place != self.archive.repository and not self.within:
+        if found.place != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.place}", hint="apply haop.toml: haop up")
         return found
 
     def scan(self, arguments: Sequence[str]) -> Scan:
-        """Read WAL. What looks damaged is read again: the last segment may have been copied while it was written."""
+        """Scan WAL. Damage is rescanned: the last segment may have been copied while it was being written."""
         found = Scan.parse(self.run(*arguments).splitlines())
         while found.damaged:
             before, found = found, Scan.parse(self.run(*arguments).splitlines())
@@ -95,7 +95,7 @@ class BackupService:
 
 @contextmanager
 def started(cluster: Cluster, name: str) -> Iterator[None]:
-    """Let one of the two services run, also if the cluster is down or lost; afterwards it is as it was."""
+    """Run one of the two services during the block, even if the cluster is down; then restore its state."""
     if cluster.runtime.state(name).state is State.RUNNING:
         yield
         return
@@ -110,8 +110,8 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
 
 
 @contextmanager
-def explained() -> Iterator[None]:
-    """The reason that the script or a program of PostgreSQL gives, without the command line."""
+def concise_errors() -> Iterator[None]:
+    """Reduce an error to the reason that the script or a PostgreSQL program printed, without the command line."""
     try:
         yield
     except HaopError as error:
@@ -123,24 +123,24 @@ def explained() -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class OffsiteStore:
-    """The store that `haop.toml` names; its service has to run."""
+    """The store configured in `haop.toml`; its service must be running."""
 
     cluster: Cluster
     service: Service
 
     @classmethod
     def of(cls, cluster: Cluster) -> Self:
-        """That of a cluster.
+        """The store of a cluster.
 
         Raises:
-            Refused: it has none.
+            Refused: no store is configured.
         """
         if Offsite.name not in cluster.project.spec.sidecars:
             raise Refused("this cluster has no offsite store", hint="see [offsite] in haop.toml")
         return cls(cluster, cluster.services()[Offsite.name])
 
     def lines(self) -> Sequence[Line]:
-        """What is there, also what was deleted from a bucket with versions.
+        """The store's contents, including files deleted from a versioned bucket.
 
         Raises:
             HaopError: the store cannot be read.
@@ -148,7 +148,7 @@ class OffsiteStore:
         return repository.parse_lines(self._run("list").splitlines())
 
     def fetch(self, line: Line, segment: str, backups: Sequence[str] = ()) -> None:
-        """Copy backups and the WAL from a segment on into the repository, which loses what it has of another line."""
+        """Fetch backups, and the WAL from `segment` on. The repository's files of another line are deleted."""
         self._run("fetch", line.name, segment, *backups)
 
     def fetch_rest(self, line: Line, segment: str) -> None:
@@ -160,5 +160,5 @@ class OffsiteStore:
         self._run("discard")
 
     def _run(self, *arguments: str) -> str:
-        with explained():
+        with concise_errors():
             return self.cluster.runtime.run_script(self.service, *arguments)

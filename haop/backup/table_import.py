@@ -1,4 +1,4 @@
-"""Creates the objects that a restored copy prints, and fills the tables."""
+"""Loads the output of a restored copy into the live database: creates the objects, and fills the tables."""
 
 import secrets
 from collections import Counter
@@ -15,21 +15,19 @@ from haop.model.service import Endpoint
 from haop.postgres import roles as scram
 from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
 
-_ROLE_SECONDS = 600.0  # to hand over or drop thousands of tables
+_ROLE_SECONDS = 600.0  # to reassign or drop thousands of tables
 
 _LOAD_SECONDS = 24 * 3600.0  # to build the indexes of a large table
 _EMPTY_PATH = b"SELECT pg_catalog.set_config('search_path', '', false);"  # in the head of what pg_dump writes
 
 
-# The role that loads restored tables, and the role that owns them afterwards.
-#
-# A load runs users' code: checks, generated columns, index expressions. So the session logs in as a role that is no
-# superuser; after SET ROLE that code could return to the superuser with RESET ROLE.
-
-
 @dataclass(frozen=True, slots=True)
 class Loader:
-    """The login that loads the tables, and the role that owns them."""
+    """The login that loads the tables, and the role that owns them afterwards.
+
+    A load runs users' code: checks, generated columns, index expressions. So the session logs in as a role that is not
+    a superuser; after SET ROLE, that code could regain superuser rights with RESET ROLE.
+    """
 
     login: Login
     owner: str
@@ -40,61 +38,58 @@ def roles(link: BoundedConnection) -> dict[str, bool]:
     return dict(link.execute("SELECT rolname, rolsuper FROM pg_roles").fetchall())
 
 
-def heir(manifest: Manifest, superuser: Mapping[str, bool]) -> str | None:
-    """The former owner of the tables; None if there were several, if it is gone, or if another role would gain by it.
-
-    Autovacuum runs index expressions as the table's owner, so a superuser gets only what superusers have written.
-    """
-    wholes = [each for each in manifest.objects if each.whole]
-    owners = {each.owner for each in [each for each in wholes if each.kind in RELATIONS] or wholes}
-    if len(owners) != 1 or (owner := owners.pop()) not in superuser:
-        return None
-    return None if superuser[owner] and not all(map(superuser.get, manifest.authors)) else owner
-
-
 @contextmanager
-def temporary(place: Endpoint, admin: Login, manifest: Manifest, session: Mapping[str, str]) -> Iterator[Loader]:
-    """A role that can create schemas in the database of `admin`, named as the first new schema.
+def temporary_loader(
+    endpoint: Endpoint, admin: Login, manifest: Manifest, session: Mapping[str, str]
+) -> Iterator[Loader]:
+    """Create a role, named like the first new schema, that can create schemas in the database of `admin`.
 
-    At the end its objects go to their heir and it is dropped; without an heir it stays, and cannot log in.
+    At the end its objects are reassigned to the former owner and it is dropped; without a suitable
+    owner it stays, with NOLOGIN.
 
     Raises:
         Unanswered: the server refused something.
     """
     name, password = manifest.schemas[0], secrets.token_urlsafe(24)
     role = sql.Identifier(name)
-    with connected(place, admin) as link, link.transaction():
+    with connected(endpoint, admin) as link, link.transaction():
         superuser = roles(link)
-        owner = heir(manifest, superuser)
+        owner = _new_owner(manifest, superuser)
         link.execute("SET LOCAL log_statement = none; SET LOCAL log_min_error_statement = panic")
         link.execute(sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}").format(role, scram.verifier(password)))
         link.execute(sql.SQL("GRANT CONNECT, CREATE ON DATABASE {} TO {}").format(sql.Identifier(admin.database), role))
         if owner and not _reaches_superuser(link, owner):
             link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(owner), role))
-        there = "SELECT nspname FROM pg_namespace WHERE nspname = ANY (%s)"
-        for (schema,) in link.execute(there, [list(manifest.used_schemas)]).fetchall():
+        existing_schemas = "SELECT nspname FROM pg_namespace WHERE nspname = ANY (%s)"
+        for (schema,) in link.execute(existing_schemas, [list(manifest.used_schemas)]).fetchall():
             rights = sql.SQL("USAGE, CREATE" if owner and superuser[owner] else "USAGE")
             link.execute(sql.SQL("GRANT {} ON SCHEMA {} TO {}").format(rights, sql.Identifier(schema), role))
     try:
         yield Loader(replace(admin, user=name, password=password, session=session), owner or name)
     except BaseException:
-        _retire(place, admin, name, "DROP OWNED BY {role} CASCADE; DROP ROLE {role}")
+        _clean_up_role(endpoint, admin, name, "DROP OWNED BY {role} CASCADE; DROP ROLE {role}")
         raise
     if owner:
-        _retire(place, admin, name, "REASSIGN OWNED BY {role} TO {heir}; DROP OWNED BY {role}; DROP ROLE {role}", owner)
+        _clean_up_role(
+            endpoint,
+            admin,
+            name,
+            "REASSIGN OWNED BY {role} TO {new_owner}; DROP OWNED BY {role}; DROP ROLE {role}",
+            owner,
+        )
     else:
-        _retire(
-            place, admin, name, "ALTER ROLE {role} NOLOGIN PASSWORD NULL; REVOKE ALL ON DATABASE {here} FROM {role}"
+        _clean_up_role(
+            endpoint, admin, name, "ALTER ROLE {role} NOLOGIN PASSWORD NULL; REVOKE ALL ON DATABASE {here} FROM {role}"
         )
 
 
-def give_constructors(link: BoundedConnection, manifest: Manifest) -> None:
-    """Give the constructors of restored range types to their type's owner. Needs a superuser.
+def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
+    """Reassign the constructors of restored range types to their type's owner. Needs a superuser.
 
-    PostgreSQL gives them to the superuser. The owner could not move them, and DROP SCHEMA would take the type along.
+    PostgreSQL assigns them to the superuser. The owner could not move them, and DROP SCHEMA would drop the type too.
 
     Raises:
-        HaopError: a name stood for another function by then.
+        HaopError: a constructor was renamed meanwhile, and its name resolved to another function.
     """
     schemas = {"schemas": manifest.schemas}
     with link.transaction():
@@ -107,47 +102,29 @@ def give_constructors(link: BoundedConnection, manifest: Manifest) -> None:
             raise HaopError(f"a range type in {manifest.schemas[0]} was renamed during the restore")
 
 
-def _reaches_superuser(link: BoundedConnection, role: str) -> bool:
-    """Whether its members can SET ROLE to a superuser."""
-    found = link.execute("SELECT 1 FROM pg_roles WHERE rolsuper AND pg_has_role(%s::name, oid, 'MEMBER')", [role])
-    return bool(found.fetchone())
-
-
-def _retire(place: Endpoint, admin: Login, name: str, statements: str, heir: str = "") -> None:
-    """End the role's sessions, which may hold locks, and run the statements in one transaction."""
-    names = {"role": name, "heir": heir or name, "here": admin.database}
-    try:
-        with connected(place, admin, answer_seconds=_ROLE_SECONDS) as link:
-            link.execute("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = %s", [name])
-            link.execute(sql.SQL(statements).format(**{key: sql.Identifier(each) for key, each in names.items()}))
-    except HaopError as error:
-        hint = f"as the superuser in {admin.database}: DROP OWNED BY {name} CASCADE; DROP ROLE {name}; then try again"
-        raise HaopError(f"cleanup of the role {name} failed: {error.message}", hint=hint) from error
-
-
-def fill(place: Endpoint, loader: Loader, printed: Printed) -> Mapping[int, int]:
-    """Create the new schemas with all their objects, in one transaction; the number of rows by the table's key.
+def fill(endpoint: Endpoint, loader: Loader, dump: Printed) -> Mapping[int, int]:
+    """Create the new schemas with all their objects, in one transaction. Returns row counts by table key.
 
     Raises:
         Unanswered: the server refused something.
-        HaopError: the text is not complete, or an extension cannot be created.
+        HaopError: the dump is incomplete, or an extension cannot be created.
     """
-    manifest, rows = printed.manifest, Counter[int]()
-    with connected(place, loader.login, answer_seconds=_LOAD_SECONDS) as link, link.transaction():
+    manifest, rows = dump.manifest, Counter[int]()
+    with connected(endpoint, loader.login, answer_seconds=_LOAD_SECONDS) as link, link.transaction():
         for name, schema in manifest.extensions.items():
             _create_extension(link, name, schema)
         former = _FormerNames(link, manifest, loader.owner)
         former.provide()  # a constant in a default is checked against its domain
-        link.execute(printed.before.replace(_EMPTY_PATH, b"", 1))
+        link.execute(dump.before.replace(_EMPTY_PATH, b"", 1))
         for each in manifest.objects:
             _limit_rights(link, each, loader.owner)
         former.provide()
         for unit, statement in manifest.loads:
-            rows[unit] += _copy(link, statement, printed.rows())
-        printed.finish()
+            rows[unit] += _copy(link, statement, dump.rows())
+        dump.finish()
         for statement in manifest.sequences:
             link.execute(statement.encode())
-        link.execute(printed.after.replace(_EMPTY_PATH, b"", 1))
+        link.execute(dump.after.replace(_EMPTY_PATH, b"", 1))
         former.remove()
     return rows
 
@@ -158,7 +135,7 @@ def loses_definer(item: Item, owner: str) -> bool:
 
 
 def _create_extension(link: BoundedConnection, name: str, schema: str) -> None:
-    """In its former schema: only a superuser could move it there later."""
+    """Create the extension in its former schema: only a superuser could move it there later."""
     try:
         _create_schema(link, schema)
         create = sql.SQL("CREATE EXTENSION IF NOT EXISTS {} SCHEMA {} CASCADE")
@@ -166,15 +143,15 @@ def _create_extension(link: BoundedConnection, name: str, schema: str) -> None:
     except psycopg.Error as error:
         if not error.sqlstate:
             raise
-        by_hand = sql.SQL("CREATE EXTENSION {} SCHEMA {}").format(sql.Identifier(name), sql.Identifier(schema))
+        statement = sql.SQL("CREATE EXTENSION {} SCHEMA {}").format(sql.Identifier(name), sql.Identifier(schema))
         raise HaopError(
             f"the extension {name} is needed and gone, and cannot be created: {reason(error)}",
-            hint=f"as the superuser in {link.info.dbname}: {by_hand.as_string()}; then restore again",
+            hint=f"as the superuser in {link.info.dbname}: {statement.as_string()}; then restore again",
         ) from error
 
 
 def _create_schema(link: BoundedConnection, name: str) -> bool:
-    """Whether it was missing."""
+    """Create the schema if it is missing; returns whether it was created."""
     if link.execute("SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = %s", [name]).fetchone():
         return False
     link.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(name)))
@@ -182,7 +159,7 @@ def _create_schema(link: BoundedConnection, name: str) -> bool:
 
 
 def _limit_rights(link: BoundedConnection, item: Item, owner: str) -> None:
-    """A function gets neither a mightier owner's rights nor more callers than it had."""
+    """Keep a function from running with a more privileged owner's rights, or from gaining callers."""
     if loses_definer(item, owner):
         link.execute(sql.SQL("ALTER ROUTINE {} SECURITY INVOKER").format(_routine(item, item.schema)))
     if item.private:
@@ -198,9 +175,9 @@ def _copy(link: BoundedConnection, statement: str, pieces: Iterator[bytes]) -> i
 
 
 class _FormerNames:
-    """Stand-ins, so that the text of a function finds what it names during the load, also if that is gone.
+    """Temporary stand-ins for the objects that function bodies name, in case the originals are gone.
 
-    No other session sees them: they are dropped before the commit.
+    They exist only during the load, and no other session sees them: they are dropped before the commit.
     """
 
     def __init__(self, link: BoundedConnection, manifest: Manifest, owner: str) -> None:
@@ -212,22 +189,22 @@ class _FormerNames:
         self._drops: list[sql.Composed] = []
 
     def provide(self) -> None:
-        """Create those that can be created by now, and set the search path."""
+        """Create the stand-ins that can already be created, and set the search path."""
         self._link.execute("SET LOCAL check_function_bodies = off")
         for each in [*self._missing]:
-            # If the name is taken, or the schema is another role's, the function finds what is there today.
+            # If the name is taken, or the schema is another role's, the function finds the live object.
             with suppress(psycopg.ProgrammingError), self._link.transaction():
                 self._drops += self._create(each)
                 self._missing.remove(each)
         self._link.execute(query("backup/search_path"), self._path)
 
     def remove(self) -> None:
-        """Drop them, and the schemas that were created for them."""
+        """Drop the stand-ins, and the schemas that were created for them."""
         for statement in reversed(self._drops):
             self._link.execute(statement)
 
     def _create(self, item: Item) -> list[sql.Composed]:
-        """A function or a view under the former name; what drops it, in the order of creation."""
+        """Create a function or view under the former name. Returns the DROP statements, in order of creation."""
         home, former = sql.Identifier(item.home), sql.Identifier(item.home, item.name)
         drops = [sql.SQL("DROP SCHEMA {}").format(home)] if _create_schema(self._link, item.home) else []
         if not item.definition:
@@ -242,3 +219,33 @@ class _FormerNames:
 def _routine(item: Item, schema: str) -> sql.Composed:
     types = (sql.Identifier(each.schema, each.name) + sql.SQL("[]" if each.array else "") for each in item.arguments)
     return sql.SQL("{}({})").format(sql.Identifier(schema, item.name), sql.SQL(", ").join(types))
+
+
+def _new_owner(manifest: Manifest, superuser: Mapping[str, bool]) -> str | None:
+    """The former owner of the tables; None if there were several, it is gone, or another role would gain rights.
+
+    Autovacuum runs index expressions as the table's owner, so a superuser gets only what superusers have written.
+    """
+    top_level = [each for each in manifest.objects if each.whole]
+    owners = {each.owner for each in [each for each in top_level if each.kind in RELATIONS] or top_level}
+    if len(owners) != 1 or (owner := owners.pop()) not in superuser:
+        return None
+    return None if superuser[owner] and not all(map(superuser.get, manifest.authors)) else owner
+
+
+def _reaches_superuser(link: BoundedConnection, role: str) -> bool:
+    """Whether the role's members can SET ROLE to a superuser."""
+    found = link.execute("SELECT 1 FROM pg_roles WHERE rolsuper AND pg_has_role(%s::name, oid, 'MEMBER')", [role])
+    return bool(found.fetchone())
+
+
+def _clean_up_role(endpoint: Endpoint, admin: Login, name: str, statements: str, new_owner: str = "") -> None:
+    """Terminate the role's sessions, which may hold locks, and run the statements in one transaction."""
+    names = {"role": name, "new_owner": new_owner or name, "here": admin.database}
+    try:
+        with connected(endpoint, admin, answer_seconds=_ROLE_SECONDS) as link:
+            link.execute("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = %s", [name])
+            link.execute(sql.SQL(statements).format(**{key: sql.Identifier(each) for key, each in names.items()}))
+    except HaopError as error:
+        hint = f"as the superuser in {admin.database}: DROP OWNED BY {name} CASCADE; DROP ROLE {name}; then try again"
+        raise HaopError(f"cleanup of the role {name} failed: {error.message}", hint=hint) from error

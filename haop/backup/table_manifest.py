@@ -12,9 +12,9 @@ RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 
 _END = b"\n\\.\n"  # COPY doubles each backslash of a value, so no row looks like this
 
-# Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and comes along.
-_FINGERPRINTS_AT_MOST = 30_000
-_FINGERPRINTS_AN_ARGUMENT = 2_000
+# Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and is restored.
+_MAX_FINGERPRINTS = 30_000
+_FINGERPRINTS_PER_ARGUMENT = 2_000
 _FINGERPRINTS = """
     SELECT concat(
         name, ',', CASE WHEN has_schema_privilege(%(user)s::name, namespace, 'USAGE') THEN definition END,
@@ -40,39 +40,38 @@ class Item:
     kind: str  # as ALTER names it
     schema: str  # the new one
     name: str
-    home: str  # the schema that it was in
+    home: str  # the former schema
     arguments: tuple[Argument, ...] = ()
     owner: str = ""  # the former one
-    asked: bool = False  # else it comes because it is needed
-    named: bool = False  # in the text of a function
+    asked: bool = False  # requested by the operator; else a dependency
+    named: bool = False  # a function body names it
     definition: str | None = None  # of such a function
-    follows: bool = False  # its table, into another schema
+    follows: bool = False  # moves with its table into another schema
     definer: bool = False  # a SECURITY DEFINER function
     private: bool = False  # a function that PUBLIC could not execute
 
     @property
     def whole(self) -> bool:
-        """Whether it is no part of another object."""
+        """Whether it is a top-level object, not a part of another."""
         return self.key == self.unit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
-    """The objects, and how to load them."""
+    """The objects to restore, and how to load them."""
 
-    objects: Sequence[Item]  # those that were asked for first, in that order
+    objects: Sequence[Item]  # the requested ones first, in the order of the request
     needs: Sequence[tuple[int, int]]  # a unit, and one that it depends on
     loads: Sequence[tuple[int, str]]  # a unit, and the COPY for the next rows
     sequences: Sequence[str]  # statements that set them
     extensions: Mapping[str, str]  # needed and gone, each with its schema
-    reused: Sequence[str]  # objects of the live database, in words
+    reused: Sequence[str]  # descriptions of objects that are reused from the live database
     used_schemas: Sequence[str]
-    authors: Sequence[str]  # the former owners of all that is restored or used
+    authors: Sequence[str]  # the former owners of all restored or reused objects
     left_out: Mapping[str, Sequence[str]]  # names, by their kind
 
     @classmethod
     def parse(cls, text: bytes) -> "Manifest":
-        """From its JSON."""
         found = json.loads(text)
         found["objects"] = [
             Item(**{**each, "arguments": tuple(map(Argument._make, each["arguments"]))}) for each in found["objects"]
@@ -86,10 +85,12 @@ class Manifest:
 
 
 class Printed:
-    """The manifest and both texts of SQL, which it waits for; then the rows of one table after the other.
+    """The restored copy's output: the manifest, the SQL for before and after the load, then each table's rows.
+
+    The constructor blocks until the manifest and the SQL have arrived.
 
     Raises:
-        HaopError: the text is not complete.
+        HaopError: the output is incomplete.
     """
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
@@ -133,20 +134,19 @@ class Printed:
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """The names of a database that a restored object may meet."""
+    """The names in a live database that a restored object may collide with."""
 
     schemas: Collection[str]
     taken: Collection[tuple[str, str, str, tuple[Argument, ...]]]  # kind, schema, name, arguments
     keywords: Collection[str]  # that need quotes
 
     def has(self, kind: str, schema: str, name: str, arguments: tuple[Argument, ...] = ()) -> bool:
-        """Whether an object of that kind cannot have this name. Relations and types share their names."""
+        """Whether the name is taken for an object of that kind. Relations and types share a namespace."""
         shared = kind in {"VIEW", "MATERIALIZED VIEW", "SEQUENCE", "INDEX", "TYPE"}
         return ("TABLE" if shared else kind, schema, name, arguments) in self.taken
 
 
 def has_database(link: BoundedConnection, name: str) -> bool:
-    """Whether the cluster has it."""
     return bool(link.execute("SELECT 1 FROM pg_database WHERE datname::text = %s", [name]).fetchone())
 
 
@@ -154,21 +154,25 @@ def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], us
     """The arguments WISH, SQL and FINGERPRINT of `table` in the backup script.
 
     Args:
-        link: of the superuser, to the database that gets the tables.
+        link: a superuser's connection to the database that gets the tables.
         asked: schemas and tables; None stands for the whole schema.
         user: an object in a schema that this role cannot use is not reused.
     """
     definitions = query("backup/definitions")
-    found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _FINGERPRINTS_AT_MOST})
-    prints, step = [row[0] for row in found], _FINGERPRINTS_AN_ARGUMENT
-    wish = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
+    found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _MAX_FINGERPRINTS})
+    fingerprints, step = [row[0] for row in found], _FINGERPRINTS_PER_ARGUMENT
+    selection = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
     first, *rest = (query(f"backup/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest"))
     script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
-    return [json.dumps(wish), script, *(" ".join(prints[at : at + step]) for at in range(0, len(prints), step))]
+    return [
+        json.dumps(selection),
+        script,
+        *(" ".join(fingerprints[at : at + step]) for at in range(0, len(fingerprints), step)),
+    ]
 
 
 def names(link: BoundedConnection, schemas: Collection[str]) -> Names:
-    """All schemas, and what is in these."""
+    """All schema names, and the names of the objects in `schemas`."""
     found = link.execute(query("backup/names"), {"schemas": list(schemas)})
     return Names(
         {name for (name,) in link.execute("SELECT nspname FROM pg_namespace")},

@@ -1,4 +1,7 @@
-"""`haop restore --table` and `--schema`: tables as they were, beside those of today."""
+"""`haop restore --table` and `--schema`: restores tables into a new schema of the live database.
+
+Also writes the statements with which the operator moves the restored objects back to their former schemas.
+"""
 
 import re
 from collections import defaultdict
@@ -27,33 +30,88 @@ _CATALOG_SECONDS = 120.0
 
 @dataclass(frozen=True, slots=True)
 class MoveBack:
-    """How to move back what is gone; if nothing is, all that was asked for."""
+    """The statements that move dropped objects back; if none was dropped, all requested objects."""
 
-    subjects: Sequence[Item]  # those that were asked for
+    subjects: Sequence[Item]  # the requested objects that move
     statements: Sequence[str]
-    renamed: Sequence[str]  # in words; their names belong to other objects today
+    renamed: Sequence[str]  # descriptions of the objects whose names are taken in the live database
     stuck: Sequence[str]  # operators whose names are taken: they cannot be renamed
 
 
-def move_back(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> MoveBack:
-    """Each subject moves with its parts and all that it needs: DROP SCHEMA ... CASCADE would take those from it."""
-    needed: dict[int, list[int]] = defaultdict(list)
-    for unit, other in needs:
-        needed[unit].append(other)
-    homes = {(each.schema, each.name): (each.home, each.name) for each in objects if _is_type(each)}
-    asked = [each for each in objects if each.whole and each.asked]
-    there = {each.key for each in asked if names.has(each.kind, each.home, each.name, _arguments(each, homes))}
-    kept = there & {each.key for each in asked if each.kind in RELATIONS}
-    # A view on the copy of a table that is still there would show the past for ever.
-    gone = [
-        each
-        for each in asked
-        if each.key not in there and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
-    ]
-    subjects = gone or asked
-    units = _closure([each.unit for each in (*subjects, *(each for each in objects if not each.asked))], needed)
-    moving = [each for each in objects if each.unit in units]
-    return _Mover(names, owner, replaced=set() if gone else there).run(subjects, moving)
+@dataclass(frozen=True, slots=True)
+class Wish:
+    """The tables and schemas to restore."""
+
+    tables: Sequence[tuple[str, str]]  # schema and name
+    schemas: Sequence[str]
+    database: str
+
+    def __str__(self) -> str:
+        return ", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)])
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """The result of a table restore."""
+
+    manifest: Manifest
+    tables: Sequence[tuple[Item, int]]  # with the number of rows; a partitioned table counts as one
+    owner: str
+    left_out: Mapping[str, Sequence[str]]
+    way_back: MoveBack
+
+
+def destination(cluster: Cluster, selection: Wish) -> Endpoint:
+    """The endpoint of the primary, after checking that it can take the tables.
+
+    Raises:
+        NoPrimary: there is no primary.
+        Refused: the database does not exist, or commits are blocked for lack of a synchronous standby.
+    """
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    if cluster.project.spec.sync_strict and not primary.server.confirming - {ARCHIVE}:
+        raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
+    with connected(primary.endpoint, cluster.accounts.admin) as link:
+        if not table_manifest.has_database(link, selection.database):
+            name = quoted(selection.database, table_manifest.names(link, []).keywords)
+            hint = f"create it in haop psql --superuser -d postgres: CREATE DATABASE {name} OWNER <its owner>;"
+            raise Refused(f"the cluster has no database {name} to restore into", hint=hint)
+    return primary.endpoint
+
+
+def execute(cluster: Cluster, recovery: Recovery, selection: Wish, progress: Progress) -> Restored:
+    """Recover a temporary copy, and load its tables and their dependencies into a new schema.
+
+    Raises:
+        NoPrimary: there is no primary to copy them to.
+        Refused: the cluster does not have the database.
+        HaopError: the restore failed; nothing was changed, unless the hint says what to drop.
+    """
+    new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
+    endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
+    application = replace(cluster.accounts.application, session=settings.own(cluster.project.spec.postgres))
+    with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
+        as_application = selection.database == application.database and not table_import.roles(link).get(
+            application.user
+        )
+        asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
+        request = table_manifest.request(link, asked, application.user if as_application else admin.user)
+    with (
+        audited(cluster.project, "restore table") as outcome,
+        progress.step(f"recover {selection}: {recovery.route.title}") as say,
+        closing(recovery.run(say, "table", selection.database, new, *request)) as pieces,
+    ):
+        dump = Printed(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
+        with (
+            nullcontext(Loader(application, application.user))
+            if as_application
+            else table_import.temporary_loader(endpoint, admin, dump.manifest, application.session)
+        ) as loader:
+            rows = table_import.fill(endpoint, loader, dump)
+        restored = _finish(endpoint, admin, dump.manifest, rows, loader.owner)
+        outcome.detail = f"{selection} of {selection.database} into {new}, {sum(rows.values())} rows"
+    return restored
 
 
 def quoted(name: str, keywords: Collection[str] = ()) -> str:
@@ -70,13 +128,61 @@ def quoted(name: str, keywords: Collection[str] = ()) -> str:
     return 'U&"{}"'.format("".join(c if c.isprintable() and c != "\\" else f"\\+{ord(c):06X}" for c in doubled))
 
 
+def _finish(endpoint: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[int, int], owner: str) -> Restored:
+    """Prepare the objects for being moved back, and build the result."""
+    try:
+        with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
+            table_import.reassign_constructors(link, manifest)
+            names = table_manifest.names(link, {each.home for each in manifest.objects})
+    except HaopError as error:
+        hint = f"DROP SCHEMA {', '.join(manifest.schemas)} CASCADE; then restore again"
+        raise HaopError(f"the tables are loaded, but the last step failed: {error.message}", hint=hint) from error
+    top_level = [each for each in manifest.objects if each.whole]
+    more = {
+        f"owners (now {owner})": sorted({each.owner for each in top_level} - {owner}),
+        "SECURITY DEFINER": [
+            f"{each.home}.{each.name}" for each in top_level if table_import.loses_definer(each, owner)
+        ],
+    }
+    return Restored(
+        manifest,
+        [(each, rows.get(each.key, 0)) for each in top_level if each.kind == "TABLE"],
+        owner,
+        {**manifest.left_out, **{kind: found for kind, found in more.items() if found}},
+        _plan_move_back(manifest.objects, manifest.needs, names, owner),
+    )
+
+
+def _plan_move_back(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> MoveBack:
+    """Each object moves with its parts and dependencies, which DROP SCHEMA ... CASCADE would otherwise drop."""
+    needed: dict[int, list[int]] = defaultdict(list)
+    for unit, other in needs:
+        needed[unit].append(other)
+    former_names = {(each.schema, each.name): (each.home, each.name) for each in objects if _is_type(each)}
+    asked = [each for each in objects if each.whole and each.asked]
+    existing = {
+        each.key for each in asked if names.has(each.kind, each.home, each.name, _arguments(each, former_names))
+    }
+    kept = existing & {each.key for each in asked if each.kind in RELATIONS}
+    # A view on the copy of a table that still exists would show stale rows for ever.
+    gone = [
+        each
+        for each in asked
+        if each.key not in existing and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
+    ]
+    subjects = gone or asked
+    units = _closure([each.unit for each in (*subjects, *(each for each in objects if not each.asked))], needed)
+    moving = [each for each in objects if each.unit in units]
+    return _Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving)
+
+
 class _Mover:
-    """Writes the statements, and knows where each type is by then."""
+    """Generates the statements, and tracks the schema of each type as it moves."""
 
     def __init__(self, names: Names, owner: str, *, replaced: Collection[int]) -> None:
         self._names = names
         self._owner = owner
-        self._replaced = replaced  # units whose namesakes the operator drops first
+        self._replaced = replaced  # units whose live counterparts the operator drops first
         self._schemas = set(names.schemas)
         self._types: dict[tuple[str, str], tuple[str, str]] = {}
         self._statements: list[str] = []
@@ -144,104 +250,7 @@ def _closure(units: Iterable[int], needed: Mapping[int, Sequence[int]]) -> set[i
 
 
 def _with_suffix(name: str, suffix: str, key: int) -> str:
-    """A long name is cut, and gets the object's OID: others may begin alike."""
+    """Append the suffix. A long name is truncated and gets the object's OID, to stay unique."""
     if len(f"{name}{suffix}".encode()) > _NAME_BYTES:
         suffix = f"_{key % 2**32}{suffix}"
     return name.encode()[: _NAME_BYTES - len(suffix)].decode(errors="ignore") + suffix
-
-
-@dataclass(frozen=True, slots=True)
-class Wish:
-    """What is to be restored."""
-
-    tables: Sequence[tuple[str, str]]  # schema and name
-    schemas: Sequence[str]
-    database: str
-
-    def __str__(self) -> str:
-        return ", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)])
-
-
-@dataclass(frozen=True, slots=True)
-class Restored:
-    """What was brought back."""
-
-    manifest: Manifest
-    tables: Sequence[tuple[Item, int]]  # with the number of rows; a partitioned table counts as one
-    owner: str
-    left_out: Mapping[str, Sequence[str]]
-    way_back: MoveBack
-
-
-def destination(cluster: Cluster, wish: Wish) -> Endpoint:
-    """The primary.
-
-    Raises:
-        NoPrimary: there is none.
-        Refused: it does not have the database, or its commits wait for a standby that is away.
-    """
-    if not (primary := cluster.engine.observe().primary):
-        raise NoPrimary("no primary", hint="haop status")
-    if cluster.project.spec.sync_strict and not primary.server.confirming - {ARCHIVE}:
-        raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
-    with connected(primary.endpoint, cluster.accounts.admin) as link:
-        if not table_manifest.has_database(link, wish.database):
-            name = quoted(wish.database, table_manifest.names(link, []).keywords)
-            hint = f"create it in haop psql --superuser -d postgres: CREATE DATABASE {name} OWNER <its owner>;"
-            raise Refused(f"the cluster has no database {name} to restore into", hint=hint)
-    return primary.endpoint
-
-
-def execute(cluster: Cluster, recovery: Recovery, wish: Wish, progress: Progress) -> Restored:
-    """Recover a backup in a place of its own, and copy the tables from there into a new schema, with what they need.
-
-    Raises:
-        NoPrimary: there is no primary to copy them to.
-        Refused: the cluster does not have the database.
-        HaopError: it failed; nothing was changed, unless the hint says what to drop.
-    """
-    new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
-    place, admin = destination(cluster, wish), replace(cluster.accounts.admin, database=wish.database)
-    application = replace(cluster.accounts.application, session=settings.own(cluster.project.spec.postgres))
-    with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
-        as_application = wish.database == application.database and not table_import.roles(link).get(application.user)
-        asked = [*wish.tables, *((schema, None) for schema in wish.schemas)]
-        request = table_manifest.request(link, asked, application.user if as_application else admin.user)
-    with (
-        audited(cluster.project, "restore table") as outcome,
-        progress.step(f"recover {wish}: {recovery.route.title}") as say,
-        closing(recovery.run(say, "table", wish.database, new, *request)) as pieces,
-    ):
-        printed = Printed(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
-        with (
-            nullcontext(Loader(application, application.user))
-            if as_application
-            else table_import.temporary(place, admin, printed.manifest, application.session)
-        ) as loader:
-            rows = table_import.fill(place, loader, printed)
-        restored = _completed(place, admin, printed.manifest, rows, loader.owner)
-        outcome.detail = f"{wish} of {wish.database} into {new}, {sum(rows.values())} rows"
-    return restored
-
-
-def _completed(place: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[int, int], owner: str) -> Restored:
-    """Make the objects ready to be moved back, and sum up."""
-    try:
-        with connected(place, admin, answer_seconds=_CATALOG_SECONDS) as link:
-            table_import.give_constructors(link, manifest)
-            names = table_manifest.names(link, {each.home for each in manifest.objects})
-    except HaopError as error:
-        hint = f"DROP SCHEMA {', '.join(manifest.schemas)} CASCADE; then restore again"
-        raise HaopError(f"the tables are loaded, but the last step failed: {error.message}", hint=hint) from error
-    wholes = [each for each in manifest.objects if each.whole]
-    more = {
-        f"owners (now {owner})": sorted({each.owner for each in wholes} - {owner}),
-        "SECURITY DEFINER": [f"{each.home}.{each.name}" for each in wholes if table_import.loses_definer(each, owner)],
-    }
-    return Restored(
-        manifest,
-        [(each, rows.get(each.key, 0)) for each in wholes if each.kind == "TABLE"],
-        owner,
-        {**manifest.left_out, **{kind: found for kind, found in more.items() if found}},
-        move_back(manifest.objects, manifest.needs, names, owner),
-    )

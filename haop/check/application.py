@@ -29,12 +29,12 @@ def check(url: str, status: ClusterStatus) -> Check:
     """Compare the endpoint's answer with the cluster. Takes at most 5 seconds, even if the answer never ends.
 
     Args:
-        url: of the endpoint, http or https.
+        url: the health endpoint, http or https.
         status: the cluster, as just observed.
     """
     if not status.primary:
         return not_compared("the cluster now has no primary, or two", hint="haop status")
-    begun, answer = time.monotonic(), _Answer(url)
+    started, answer = time.monotonic(), _Answer(url)
     answer.thread.start()
     answer.thread.join(ANSWER_SECONDS)
     if answer.thread.is_alive():  # the socket's timeout does not help against a slow answer: it restarts with each byte
@@ -45,11 +45,11 @@ def check(url: str, status: ClusterStatus) -> Check:
         document = json.loads(answer.body)
     except (ValueError, RecursionError):
         return not_compared(f"{url}: the answer is not JSON", hint=_HINT)
-    return judge(document, status, time.monotonic() - begun)
+    return judge(document, status, time.monotonic() - started)
 
 
 class _Answer:
-    """The answer to a request in a thread of its own, which may be abandoned."""
+    """An HTTP request in its own thread, so that the caller can abandon it."""
 
     def __init__(self, url: str) -> None:
         self.url = url
@@ -121,7 +121,7 @@ def _databases(answer: Mapping[str, Any]) -> Mapping[str, str] | None:
 
 
 def _others(answer: Mapping[str, Any]) -> Mapping[str, str]:
-    """What else it connects to, for example a cache, with its state."""
+    """The state of the application's other connections, for example to a cache."""
     states = (CONNECTED, DISCONNECTED)
     return {name: state for name, state in answer.items() if name.isidentifier() and state in states}
 
@@ -142,8 +142,8 @@ def _differences(answer: Mapping[str, Any], databases: Mapping[str, str], status
 
 
 def _pinned(answer: Mapping[str, Any], status: ClusterStatus) -> Iterator[str]:
-    place, primary = _nested(answer, "details", "routes", "default", "connected_to"), status.primary
-    node = _node(place, status) if isinstance(place, str) else None
+    address, primary = _nested(answer, "details", "routes", "default", "connected_to"), status.primary
+    node = _node(address, status) if isinstance(address, str) else None
     if node and primary and node.name != primary.name:
         yield f"it writes over a connection to {node.name}, but {primary.name} is primary (25006)"
 
@@ -168,11 +168,11 @@ def _role(server: object, status: ClusterStatus) -> Iterator[str]:
         yield f"it reports {node.name} as {other}, but {node.name} is {actual}"
 
 
-def _node(place: str, status: ClusterStatus) -> Reachable | None:
+def _node(address: str, status: ClusterStatus) -> Reachable | None:
     """The node with that host and port, as seen from this machine or from inside the stack."""
-    host = place.rpartition(":")[0]
+    host = address.rpartition(":")[0]
     reachable = (node for node in status.nodes if isinstance(node, Reachable))
-    return next((node for node in reachable if place == str(node.endpoint) or host == node.name), None)
+    return next((node for node in reachable if address == str(node.endpoint) or host == node.name), None)
 
 
 def _nested(value: object, *keys: str) -> Any:

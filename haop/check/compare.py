@@ -34,7 +34,7 @@ _MAX_GROUP = 100
 _GROUP_BYTES = 64 * 2**20
 
 # Enough for a table of hundreds of gigabytes; a server that stops responding also blocks the check this long.
-READ_SECONDS = 3600.0
+_READ_SECONDS = 3600.0
 # Writers wait while the lock is requested (locking.sql) and held: together less than a second.
 _REPLAY_SECONDS = 0.5
 # A standby that is late for this many tables in a row is not waited for any more.
@@ -44,7 +44,7 @@ _PAUSES = (0.0, 0.1, 0.3, 0.6, 1.0)
 # If another session waits longer than this for the table, the check stops reading it: migrations go first.
 _MAX_BLOCKING_SECONDS = 1.0
 
-GONE = {"42P01", "3F000"}  # undefined_table, invalid_schema_name
+_GONE = {"42P01", "3F000"}  # undefined_table, invalid_schema_name
 _DAMAGED = {"XX001", "XX002", "58P01", "58030"}  # data_corrupted, index_corrupted, undefined_file, io_error
 _REASONS = {
     "55P03": "lock timeout: another session is using the table",
@@ -54,7 +54,7 @@ _REASONS = {
 }
 
 
-class Changed(Exception):
+class _Changed(Exception):
     """The definition of a table has changed since it was listed."""
 
 
@@ -65,67 +65,10 @@ def listed(connection: BoundedConnection, only: Sequence[TableName] | None = Non
         return tuple(cursor.execute(query("check/tables"), {"only": named}))
 
 
-def exists(connection: BoundedConnection, table: TableName) -> bool:
-    """Whether the table exists, under any name. Raises the driver's errors."""
-    return connection.execute("SELECT FROM pg_class WHERE oid = %s", [table.oid]).rowcount > 0
-
-
-def together(wanted: Sequence[TableName]) -> Iterator[Sequence[TableName]]:
-    """Groups of tables that are locked and read together: many small ones, or a single one."""
-    group: list[TableName] = []
-    size = 0
-    for table in wanted:
-        alone = table.materialized or table.calls_users
-        if group and (alone or len(group) == _MAX_GROUP or size + table.bytes >= _GROUP_BYTES):
-            yield group
-            group, size = [], 0
-        group.append(table)
-        size += _GROUP_BYTES if alone else table.bytes
-    if group:
-        yield group
-
-
-def keeping(group: Sequence[TableName]) -> sql.Composed:
-    """Begin a transaction that blocks schema changes: refresh, new indexes, renamed schemas.
-
-    Several tables are locked with NOWAIT, so that none stays locked while another is awaited. LOCK TABLE does not work
-    on a materialized view; a COMMENT locks it, and is rolled back.
-    """
-    schemas = sql.SQL(", ").join(sql.Literal(schema) for schema in sorted({table.schema for table in group}))
-    begin = sql.SQL("BEGIN; SELECT FROM pg_namespace WHERE nspname IN ({}) FOR SHARE; ").format(schemas)
-    if group[0].materialized:
-        return begin + sql.SQL("COMMENT ON MATERIALIZED VIEW {} IS NULL").format(_identifier(group[0]))
-    return begin + sql.SQL("LOCK TABLE {} IN SHARE UPDATE EXCLUSIVE MODE{}").format(_named(group), _wait(group))
-
-
-def require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) -> None:
-    """Raise `Changed` unless all tables still exist with the same name and kind."""
-    kinds = (
-        {(table.oid, table.quoted, table.materialized, table.calls_users) for table in each} for each in (before, now)
-    )
-    if next(kinds) != next(kinds):
-        raise Changed
-
-
-def locking(group: Sequence[TableName]) -> sql.Composed:
-    """Block writers, too, after the savepoint `written`."""
-    if group[0].materialized:
-        return sql.SQL("SAVEPOINT written").format()
-    return sql.SQL("SAVEPOINT written; LOCK TABLE {} IN SHARE MODE{}").format(_named(group), _wait(group))
-
-
-def opening(group: Sequence[TableName]) -> sql.Composed:
-    """Begin a transaction with a snapshot, and lock the tables against TRUNCATE and rewrites."""
-    begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {}"
-    if group[0].materialized:
-        return sql.SQL(begin).format(sql.SQL("SELECT FROM ONLY {} LIMIT 0").format(_identifier(group[0])))
-    return sql.SQL(begin).format(sql.SQL("LOCK TABLE {} IN ACCESS SHARE MODE; SELECT").format(_named(group)))
-
-
 def read(connection: BoundedConnection, group: Sequence[TableName], *, contents: bool) -> tuple[Contents, ...]:
     """The number of rows and a checksum, independent of their order, for each table. Raises the driver's errors."""
     if group[0].calls_users:
-        return (_copied(connection, group[0], contents=contents),)
+        return (_read_with_copy(connection, group[0], contents=contents),)
     return tuple(Contents(*row) for _, *row in sorted(connection.execute(reading(group, contents=contents)).fetchall()))
 
 
@@ -140,30 +83,6 @@ def reading(group: Sequence[TableName], *, contents: bool) -> sql.Composed:
     )
 
 
-def _copied(connection: BoundedConnection, table: TableName, *, contents: bool) -> Contents:
-    """Like `read`, but with COPY, which is not planned and calls no user's function. Skips generated columns."""
-    rows = checksum = 0
-    with connection.cursor().copy(sql.SQL("COPY {} TO STDOUT").format(_identifier(table))) as copy:
-        for block in copy:
-            lines = bytes(block).split(b"\n")[:-1]  # a line break in a value is escaped
-            rows += len(lines)
-            if contents:
-                checksum += sum(int.from_bytes(blake2b(line, digest_size=8).digest()) for line in lines)
-    return Contents(rows, str(checksum) if contents else None)
-
-
-def _wait(group: Sequence[TableName]) -> sql.SQL:
-    return sql.SQL(" NOWAIT" if len(group) > 1 else "")
-
-
-def _named(group: Sequence[TableName]) -> sql.Composed:
-    return sql.SQL(", ").join(sql.SQL("ONLY {}").format(_identifier(table)) for table in group)
-
-
-def _identifier(table: TableName) -> sql.Identifier:
-    return sql.Identifier(table.schema, table.name)
-
-
 class _ReplayLate(Exception):
     """A standby did not replay a position while the lock was held."""
 
@@ -173,13 +92,13 @@ class _ReplayLate(Exception):
 
 
 class TableComparison:
-    """Reads the tables of one database on all nodes, over one connection a node, and one more for locks.
+    """Reads the tables of one database on all nodes, over one connection per node, and one more for locks.
 
     Args:
-        endpoints: of the nodes that answer, including the primary.
+        endpoints: the nodes that answer, including the primary.
         primary: the name of the primary.
         reader: the role that reads, and the database.
-        admin: a superuser, who locks the tables.
+        admin: the superuser that locks the tables.
         contents: whether to compute checksums of the contents; else only rows are counted.
         patience: seconds to wait, without a lock, for a standby that is behind.
         clock: the source of time.
@@ -225,9 +144,9 @@ class TableComparison:
         try:
             return listed(self._link(self._primary))
         except psycopg.Error as error:
-            raise ConnectionFailed(describe(error)) from error
+            raise ConnectionFailed(_describe(error)) from error
 
-    def readings(self, wanted: Sequence[TableName], tell: Callable[[str], None]) -> tuple[Reading, ...]:
+    def readings(self, wanted: Sequence[TableName], report: Callable[[str], None]) -> tuple[Reading, ...]:
         """The contents of each table on every node. Tables that could not be read are tried again after the others."""
         done = self._unread([table for table in wanted if table.unlogged], "unlogged")
         closed = [table for table in wanted if table.materialized and table.calls_users]
@@ -238,8 +157,8 @@ class TableComparison:
                 break
             self._clock.sleep(pause)
             position = 0
-            for group in together(pending):
-                tell(f"{position + 1} of {len(pending)}: {group[0].quoted}")
+            for group in _groups(pending):
+                report(f"{position + 1} of {len(pending)}: {group[0].quoted}")
                 position += len(group)
                 for table in group:
                     done.pop(table, None)
@@ -256,33 +175,33 @@ class TableComparison:
         for node in self._endpoints.keys() - self._lost.keys():
             with suppress(psycopg.Error):  # the node is then in _lost; connect before anything is locked
                 self._link(node)
-                self._end(node)
+                self._rollback(node)
         if self._primary in self._lost:
             return self._unread(group, self._lost[self._primary])
         try:
             with self._locked(group):
                 lsn, answers = self._read_locked(group)
-        except _ReplayLate as behind:
-            self._await_without_lock(behind)
-            return self._unread(group, str(behind))
-        except (psycopg.Error, Changed) as error:
-            return self._in_halves(group) if len(group) > 1 else self._refused(group, error)
+        except _ReplayLate as late:
+            self._await_without_lock(late)
+            return self._unread(group, str(late))
+        except (psycopg.Error, _Changed) as error:
+            return self._read_in_halves(group) if len(group) > 1 else self._refused(group, error)
         if len(group) > 1 and not all(isinstance(answer, Contents) for each in answers.values() for answer in each):
-            return self._in_halves(group)
+            return self._read_in_halves(group)
         return {
             table: self._reading(table, lsn, {node: each[index] for node, each in answers.items()})
             for index, table in enumerate(group)
         }
 
-    def _refused(self, group: Sequence[TableName], error: psycopg.Error | Changed) -> dict[TableName, Reading]:
+    def _refused(self, group: Sequence[TableName], error: psycopg.Error | _Changed) -> dict[TableName, Reading]:
         if isinstance(error, psycopg.Error):
-            if error.sqlstate not in GONE:
-                return self._unread(group, answer(error, primary=True).reason)
-            if not exists(self._link(self._primary), group[0]):
+            if error.sqlstate not in _GONE:
+                return self._unread(group, _classify(error, primary=True).reason)
+            if not _exists(self._link(self._primary), group[0]):
                 return {}
         return self._unread(group, "it was changed during the check")
 
-    def _in_halves(self, group: Sequence[TableName]) -> dict[TableName, Reading]:
+    def _read_in_halves(self, group: Sequence[TableName]) -> dict[TableName, Reading]:
         half = len(group) // 2
         return self._read(group[:half]) | self._read(group[half:])
 
@@ -293,11 +212,11 @@ class TableComparison:
     def _locked(self, group: Sequence[TableName]) -> Iterator[None]:
         """Block writes and schema changes of these tables, and verify that their definitions are unchanged."""
         if self._locker is None or self._locker.closed:
-            self._locker = self._opened(self._primary, self._admin, "check/locking")
+            self._locker = self._connect(self._primary, self._admin, "check/locking")
         try:
-            self._locker.execute(keeping(group))
-            require_unchanged(group, listed(self._locker, group))
-            self._locker.execute(locking(group))
+            self._locker.execute(_schema_lock_sql(group))
+            _require_unchanged(group, listed(self._locker, group))
+            self._locker.execute(_write_lock_sql(group))
             yield
             self._locker.execute("ROLLBACK")
         except BaseException:
@@ -306,7 +225,7 @@ class TableComparison:
             raise
 
     def _read_locked(self, group: Sequence[TableName]) -> tuple[Lsn, dict[str, tuple[Answer, ...]]]:
-        """A WAL position, and what every node has of the tables at that position, or why it could not be read.
+        """A WAL position, and each node's contents of the tables at that position or why they were not read.
 
         Writers continue as soon as every node has opened a snapshot.
         """
@@ -314,21 +233,21 @@ class TableComparison:
         lsn = replication.write_token(self._link(self._primary), "haop check")
         self._await_replay(lsn)
         self._late = 0
-        opening = {node: self._pool.submit(self._open, node, group) for node in (self._primary, *self._standbys())}
-        wait(opening.values())
-        opened = {node: future.result() for node, future in opening.items()}
+        openings = {node: self._pool.submit(self._open, node, group) for node in (self._primary, *self._standbys())}
+        wait(openings.values())
+        opened = {node: future.result() for node, future in openings.items()}
         # Fails if the server has already released the lock: the snapshots could then differ.
         self._locker.execute("ROLLBACK TO written; SET LOCAL idle_in_transaction_session_timeout = '60s'")
         answers: dict[str, tuple[Answer, ...]] = {
             node: (answer,) * len(group) for node, answer in opened.items() if answer is not None
         }
         readable = [node for node in opened if node not in answers]
-        reading = {node: self._pool.submit(self._contents_of, node, group) for node in readable}
-        while wait(reading.values(), timeout=_MAX_BLOCKING_SECONDS).not_done:
+        reads = {node: self._pool.submit(self._contents_of, node, group) for node in readable}
+        while wait(reads.values(), timeout=_MAX_BLOCKING_SECONDS).not_done:
             if self._blocks_others():
                 for node in readable:
                     self._links[node].interrupt()
-        return lsn, answers | {node: future.result() for node, future in reading.items()}
+        return lsn, answers | {node: future.result() for node, future in reads.items()}
 
     def _blocks_others(self) -> bool:
         """Whether another session waits for one of our locks on the primary; True if that is unknown."""
@@ -346,12 +265,12 @@ class TableComparison:
             if (left := end - self._clock.monotonic()) < 0 or not self._replays(node, lsn, left):
                 raise _ReplayLate(node, lsn)
 
-    def _await_without_lock(self, behind: _ReplayLate) -> None:
+    def _await_without_lock(self, late: _ReplayLate) -> None:
         self._late += 1
-        if behind.node not in self._lost and not self._replays(behind.node, behind.lsn, self._patience):
-            self._lost[behind.node] = f"it did not replay {behind.lsn} within {self._patience:g} s"
+        if late.node not in self._lost and not self._replays(late.node, late.lsn, self._patience):
+            self._lost[late.node] = f"it did not replay {late.lsn} within {self._patience:g} s"
         elif self._late >= _MAX_LATE:
-            self._lost[behind.node] = f"its replay stays more than {_REPLAY_SECONDS:g} s behind"
+            self._lost[late.node] = f"its replay stays more than {_REPLAY_SECONDS:g} s behind"
             self._late = 0
 
     def _replays(self, node: str, lsn: Lsn, seconds: float) -> bool:
@@ -374,25 +293,25 @@ class TableComparison:
     def _open(self, node: str, group: Sequence[TableName]) -> Answer | None:
         """Open a snapshot, and lock the tables against TRUNCATE and rewrites until they are read."""
         try:
-            self._link(node).execute(opening(group))
+            self._link(node).execute(_snapshot_sql(group))
         except psycopg.Error as error:
-            if error.sqlstate in GONE and node == self._primary:
+            if error.sqlstate in _GONE and node == self._primary:
                 raise
-            return answer(error, primary=node == self._primary)
+            return _classify(error, primary=node == self._primary)
         return None
 
     def _contents_of(self, node: str, group: Sequence[TableName]) -> tuple[Answer, ...]:
         link = self._links[node]  # a new connection would have no snapshot
-        link.answer_seconds = READ_SECONDS
+        link.answer_seconds = _READ_SECONDS
         try:
             return read(link, group, contents=self._contents)
         except psycopg.Error as error:
-            return (answer(error, primary=node == self._primary),) * len(group)
+            return (_classify(error, primary=node == self._primary),) * len(group)
         finally:
             link.answer_seconds = ANSWER_SECONDS
-            self._end(node)
+            self._rollback(node)
 
-    def _end(self, node: str) -> None:
+    def _rollback(self, node: str) -> None:
         """End the node's transaction, if one is open."""
         link = self._links[node]
         if not link.closed and link.info.transaction_status is not TransactionStatus.IDLE:
@@ -404,13 +323,13 @@ class TableComparison:
         link = self._links.get(node)
         if link is None or link.closed:
             try:
-                link = self._links[node] = self._opened(node, self._reader, "check/pinned")
+                link = self._links[node] = self._connect(node, self._reader, "check/pinned")
             except psycopg.Error as error:
-                self._lost[node] = f"{self._reader.user} cannot connect (haop up creates it): {describe(error)}"
+                self._lost[node] = f"{self._reader.user} cannot connect (haop up creates it): {_describe(error)}"
                 raise
         return link
 
-    def _opened(self, node: str, login: Login, settings: str) -> BoundedConnection:
+    def _connect(self, node: str, login: Login, settings: str) -> BoundedConnection:
         link = open_connection(self._endpoints[node], login, name="haop check")
         link.execute(query(settings))
         return link
@@ -426,13 +345,94 @@ class TableComparison:
         return {table: Reading(database=self._reader.database, table=table, answers=answers) for table in group}
 
 
-def answer(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
-    """A table that is missing only on a standby means damage; on the primary it was dropped."""
-    if error.sqlstate in _DAMAGED or (error.sqlstate in GONE and not primary):
-        return Unreadable(describe(error))
-    return NotRead(describe(error))
+def _classify(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
+    """Classify an error. A table that is missing on a standby means damage; on the primary it was dropped."""
+    if error.sqlstate in _DAMAGED or (error.sqlstate in _GONE and not primary):
+        return Unreadable(_describe(error))
+    return NotRead(_describe(error))
 
 
-def describe(error: psycopg.Error) -> str:
+def _describe(error: psycopg.Error) -> str:
     """The reason in one line."""
     return _REASONS.get(error.sqlstate or "") or reason(error)
+
+
+def _exists(connection: BoundedConnection, table: TableName) -> bool:
+    """Whether the table exists, under any name. Raises the driver's errors."""
+    return connection.execute("SELECT FROM pg_class WHERE oid = %s", [table.oid]).rowcount > 0
+
+
+def _groups(wanted: Sequence[TableName]) -> Iterator[Sequence[TableName]]:
+    """Split the tables into groups that are locked and read together: many small ones, or a single one."""
+    group: list[TableName] = []
+    size = 0
+    for table in wanted:
+        alone = table.materialized or table.calls_users
+        if group and (alone or len(group) == _MAX_GROUP or size + table.bytes >= _GROUP_BYTES):
+            yield group
+            group, size = [], 0
+        group.append(table)
+        size += _GROUP_BYTES if alone else table.bytes
+    if group:
+        yield group
+
+
+def _schema_lock_sql(group: Sequence[TableName]) -> sql.Composed:
+    """SQL that begins a transaction and blocks schema changes: refresh, new indexes, renamed schemas.
+
+    Several tables are locked with NOWAIT, so that none stays locked while another is awaited. LOCK TABLE does not work
+    on a materialized view; a COMMENT locks it, and is rolled back.
+    """
+    schemas = sql.SQL(", ").join(sql.Literal(schema) for schema in sorted({table.schema for table in group}))
+    begin = sql.SQL("BEGIN; SELECT FROM pg_namespace WHERE nspname IN ({}) FOR SHARE; ").format(schemas)
+    if group[0].materialized:
+        return begin + sql.SQL("COMMENT ON MATERIALIZED VIEW {} IS NULL").format(_identifier(group[0]))
+    return begin + sql.SQL("LOCK TABLE {} IN SHARE UPDATE EXCLUSIVE MODE{}").format(_table_list(group), _nowait(group))
+
+
+def _require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) -> None:
+    """Raise `_Changed` unless all tables still exist with the same name and kind."""
+    kinds = (
+        {(table.oid, table.quoted, table.materialized, table.calls_users) for table in each} for each in (before, now)
+    )
+    if next(kinds) != next(kinds):
+        raise _Changed
+
+
+def _write_lock_sql(group: Sequence[TableName]) -> sql.Composed:
+    """SQL that sets the savepoint `written`, and then blocks writers too."""
+    if group[0].materialized:
+        return sql.SQL("SAVEPOINT written").format()
+    return sql.SQL("SAVEPOINT written; LOCK TABLE {} IN SHARE MODE{}").format(_table_list(group), _nowait(group))
+
+
+def _snapshot_sql(group: Sequence[TableName]) -> sql.Composed:
+    """SQL that opens a snapshot, and locks the tables against TRUNCATE and rewrites."""
+    begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {}"
+    if group[0].materialized:
+        return sql.SQL(begin).format(sql.SQL("SELECT FROM ONLY {} LIMIT 0").format(_identifier(group[0])))
+    return sql.SQL(begin).format(sql.SQL("LOCK TABLE {} IN ACCESS SHARE MODE; SELECT").format(_table_list(group)))
+
+
+def _read_with_copy(connection: BoundedConnection, table: TableName, *, contents: bool) -> Contents:
+    """Like `read`, but with COPY, which is not planned and calls no user's function. Skips generated columns."""
+    rows = checksum = 0
+    with connection.cursor().copy(sql.SQL("COPY {} TO STDOUT").format(_identifier(table))) as copy:
+        for block in copy:
+            lines = bytes(block).split(b"\n")[:-1]  # a line break in a value is escaped
+            rows += len(lines)
+            if contents:
+                checksum += sum(int.from_bytes(blake2b(line, digest_size=8).digest()) for line in lines)
+    return Contents(rows, str(checksum) if contents else None)
+
+
+def _nowait(group: Sequence[TableName]) -> sql.SQL:
+    return sql.SQL(" NOWAIT" if len(group) > 1 else "")
+
+
+def _table_list(group: Sequence[TableName]) -> sql.Composed:
+    return sql.SQL(", ").join(sql.SQL("ONLY {}").format(_identifier(table)) for table in group)
+
+
+def _identifier(table: TableName) -> sql.Identifier:
+    return sql.Identifier(table.schema, table.name)

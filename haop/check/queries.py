@@ -129,10 +129,10 @@ def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = F
         facts = cursor.execute(query("check/role_facts")).fetchone()
     if facts is None:
         return None
-    objects = list(_holdings(endpoint, admin, role, shared=True))
+    objects = list(_objects_and_grants(endpoint, admin, role, shared=True))
     for database in facts["found_in"]:
         try:
-            objects += _holdings(endpoint, replace(admin, database=database), role, shared=False)
+            objects += _objects_and_grants(endpoint, replace(admin, database=database), role, shared=False)
         except ConnectionFailed as error:
             objects.append(f"objects in database {database}, which cannot be read ({error.message})")
     return RoleFacts(
@@ -153,7 +153,7 @@ def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
         return tuple(name for (name,) in link.execute(query("check/overloads")))
 
 
-def _holdings(endpoint: Endpoint, login: Login, role: str, *, shared: bool) -> Iterator[str]:
+def _objects_and_grants(endpoint: Endpoint, login: Login, role: str, *, shared: bool) -> Iterator[str]:
     with connected(endpoint, login) as link, link.cursor(row_factory=dict_row) as cursor:
         link.execute("SELECT set_config('haop.role', %s, false)", [role])
         where = "" if shared else f" of {login.database}"

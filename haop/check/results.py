@@ -10,7 +10,7 @@ from typing import TypeAlias
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 
-_NAMES_AT_MOST = 8  # tables that one row names
+_MAX_NAMES = 8  # the most tables that one row lists
 
 
 class Outcome(StrEnum):
@@ -107,7 +107,7 @@ class Checked:
     primary: str
     checks: tuple[Check, ...]
     readings: tuple[Reading, ...] = ()
-    findings: tuple[Finding, ...] = ()  # as haop status has them
+    findings: tuple[Finding, ...] = ()  # the findings of `haop status`
 
     @property
     def outcome(self) -> Outcome:
@@ -187,8 +187,8 @@ def _summary(primary: str, equal: Sequence[Reading]) -> str:
 
 
 def _listed(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMES_AT_MOST} more" if len(names) > _NAMES_AT_MOST else ""
-    return ", ".join(names[:_NAMES_AT_MOST]) + more
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more
 
 
 def _rows(count: int) -> str:

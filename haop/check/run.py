@@ -30,7 +30,7 @@ def check(
     """Run all checks. Writes one token for each table to the WAL, and creates haop's reading role if it is missing.
 
     Args:
-        cluster: its primary must answer; other nodes that do not answer are "not compared".
+        cluster: the primary must answer; other nodes that do not answer are "not compared".
         progress: reports each step.
         contents: compare checksums of the contents, not only row counts.
         url: the health endpoint of an application, to compare with the cluster.
@@ -51,7 +51,7 @@ def check(
         raise no_primary_error(
             status, f"{names} both accept writes" if names else "no node accepts writes", "haop status"
         )
-    result = _Checking(cluster, assessment, status.primary, progress, contents=contents, patience=patience).run()
+    result = _CheckRun(cluster, assessment, status.primary, progress, contents=contents, patience=patience).run()
     if url is None:
         return result
     with progress.step(f"check the application at {url}"):
@@ -59,7 +59,7 @@ def check(
     return replace(result, checks=(*result.checks, answer))
 
 
-class _Checking:
+class _CheckRun:
     """One run, against the nodes as they were observed."""
 
     def __init__(
@@ -93,8 +93,8 @@ class _Checking:
             raise NoPrimary(message, hint="haop status") from error
         readings: list[Reading] = []
         for name, allows_connections in databases:
-            with step(f"compare the tables of {name} on all nodes, each at one WAL position") as tell:
-                checks += self.tables(name, readings, tell) if allows_connections else self.closed(name)
+            with step(f"compare the tables of {name} on all nodes, each at one WAL position") as report:
+                checks += self.tables(name, readings, report) if allows_connections else self.closed(name)
         return Checked(
             at=self.status.at,
             primary=self.primary.name,
@@ -198,7 +198,7 @@ class _Checking:
                     hint=finding.hint,
                 )
 
-    def tables(self, database: str, readings: list[Reading], tell: Callable[[str], None]) -> Iterator[Check]:
+    def tables(self, database: str, readings: list[Reading], report: Callable[[str], None]) -> Iterator[Check]:
         if not self.standbys:
             yield from self.uncompared(database, "no standby answers")
             return
@@ -208,7 +208,7 @@ class _Checking:
             with TableComparison(
                 endpoints, self.primary.name, reader, admin, contents=self.contents, patience=self.patience
             ) as comparing:
-                compared = comparing.readings(comparing.tables(), tell)
+                compared = comparing.readings(comparing.tables(), report)
         except ConnectionFailed as error:
             yield from self.uncompared(database, error.message)
             return

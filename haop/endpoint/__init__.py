@@ -1,6 +1,6 @@
-"""The endpoint: one address that always leads to the primary, for applications that know one host.
+"""The endpoint: one address that always leads to the primary, for applications that take only one host.
 
-HAProxy does the work, with the scripts of `templates/endpoint/`, and needs no haop for it. Here is what haop adds:
-`addresses` says where it is, `control` tells it of planned stops, `findings` examines it, and `supervision` lets the
-guard start it again. `haop.model.config.endpoint` has its settings, `haop.endpoint.config` its services.
+HAProxy does the work, with the scripts of `templates/endpoint/`, and needs no haop for it. Begin with `config.py`,
+which defines the services and their addresses. `feature.py` holds new connections during a planned stop and lets the
+guard restart a dead endpoint, and `findings.py` checks it. The settings are in `haop.model.config.endpoint`.
 """

@@ -1,4 +1,4 @@
-"""The endpoint on one machine: HAProxy, twice, because `db` and `db-replica` have the same port."""
+"""The endpoint's services and addresses. One machine runs two HAProxys: `db` and `db-replica` use the same port."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,14 +25,14 @@ from haop.system.files import built, shipped, sources
 
 INNER_PORT = 5432
 _USER = "65534"  # templates/endpoint/container.sh has it, too
-_WAITING = 2000  # connections besides those that a server takes
+_QUEUED_CONNECTIONS = 2000  # queued connections beyond a server's max_connections
 
 __all__ = ["WAIT_SECONDS", "address", "is_published"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrimaryEndpoint(Sidecar):
-    """Leads to the primary."""
+    """Routes connections to the primary."""
 
     name: ClassVar[str] = TABLE
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
@@ -47,7 +47,6 @@ class PrimaryEndpoint(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """The sidecar, if `haop.toml` has the table."""
         settings = ProxySpec.from_table(table, given=given)
         return cls.of(settings) if settings else None
 
@@ -57,26 +56,24 @@ class PrimaryEndpoint(Sidecar):
 
     @classmethod
     def of(cls, settings: ProxySpec) -> Self:
-        """With its port of these settings."""
         return cls(settings=settings, port=settings.port)
 
     @property
     def guest_of(self) -> str | None:
-        """See `Sidecar`."""
         return self.settings.service
 
     def service(self, around: Surroundings) -> Service:
-        """The service. It logs in to the nodes as the monitoring role."""
+        """The service logs in to the nodes as the monitoring role."""
         nodes = (
-            # With the name of the network: that of an adopted application may have its own db1.
-            f"{name} {f'{name}.{around.cluster}' if around.apart else place.host} {place.port}\n"
-            for name, place in zip(around.nodes, around.places, strict=True)
+            # Qualified with the network's name: an adopted application's network may have its own db1.
+            f"{name} {f'{name}.{around.cluster}' if around.apart else node_address.host} {node_address.port}\n"
+            for name, node_address in zip(around.nodes, around.places, strict=True)
         )
         secrets = {"nodes": "".join(nodes), "password": f"{around.secrets['MONITOR_PASSWORD']}\n"}
         secrets |= {"ca.crt": around.authority} if around.authority else {}
         secrets |= {"passfile": _passfile(around)} if self.guest_of else {}
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
-        own = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
+        bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
             name=self.name,
             image=built("haop-endpoint", dockerfile, base=around.image),
@@ -97,13 +94,13 @@ class PrimaryEndpoint(Sidecar):
                 "HAOP_SECRETS": "/run/secrets",
                 "HAOP_BINDIR": "",
                 "HAOP_LEADS_TO": self.leads_to,
-                "HAOP_BIND": EVERY_ADDRESS if around.apart else " ".join(dict.fromkeys(own)),
+                "HAOP_BIND": EVERY_ADDRESS if around.apart else " ".join(dict.fromkeys(bind_addresses)),
                 "HAOP_PORT": str(INNER_PORT if around.apart else self.port),
                 "HAOP_ALLOW": " ".join(self.settings.allow),
-                "HAOP_CONNECTIONS": str(_WAITING * (2 + around.max_connections // _WAITING)),
+                "HAOP_CONNECTIONS": str(_QUEUED_CONNECTIONS * (2 + around.max_connections // _QUEUED_CONNECTIONS)),
                 "HAOP_WAIT": str(WAIT_SECONDS),
                 "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
-                # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
+                # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("endpoint", *sources("endpoint/endpoint.sh.j2", "endpoint/follow.lua.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
@@ -112,7 +109,7 @@ class PrimaryEndpoint(Sidecar):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaEndpoint(PrimaryEndpoint):
-    """Leads to a standby while one streams, else to the primary."""
+    """Routes connections to a standby while one streams, else to the primary."""
 
     name: ClassVar[str] = f"{TABLE}-replica"
     table: ClassVar[str] = TABLE
@@ -122,23 +119,11 @@ class ReplicaEndpoint(PrimaryEndpoint):
 
     @classmethod
     def of(cls, settings: ProxySpec) -> Self:
-        """With its port of these settings."""
         return cls(settings=settings, port=settings.replica_port)
 
     @property
     def guest_of(self) -> None:
-        """None: an application that knows one host has no use for it."""
-
-
-def _passfile(around: Surroundings) -> str:
-    """The adopted container let psql in without a password."""
-    accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
-    lines = (
-        authentication.line_of_host(host, user, password)
-        for host in ("localhost", LOOPBACK)
-        for user, password in accounts.items()
-    )
-    return "".join(f"{line}\n" for line in lines)
+        """None: an adopted application uses only the primary's endpoint."""
 
 
 SIDECARS = (PrimaryEndpoint, ReplicaEndpoint)
@@ -150,10 +135,10 @@ def is_published(spec: ClusterSpec) -> bool:
 
 
 def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
-    """That of the primary, or with `read` of a standby; with `network`, for containers of a Compose stack.
+    """The endpoint for the primary, or with `read` for a standby; with `network`, as containers reach it.
 
     Raises:
-        Refused: there is none.
+        Refused: no such endpoint is configured.
     """
     if not (endpoint := spec.endpoint):
         raise Refused(
@@ -168,3 +153,14 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
     other = "; for containers: --from network" if spec.deployment.has_service_network else ""
     raise Refused(f"the endpoint has no port{' for reads' if read else ''} on this machine", hint=hint + other)
+
+
+def _passfile(around: Surroundings) -> str:
+    """A password file for psql, which needed no password in the adopted container."""
+    accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
+    lines = (
+        authentication.line_of_host(host, user, password)
+        for host in ("localhost", LOOPBACK)
+        for user, password in accounts.items()
+    )
+    return "".join(f"{line}\n" for line in lines)

@@ -1,4 +1,7 @@
-"""What commands do for the endpoint of one machine. It finds the primary by itself; they spare its clients errors."""
+"""The endpoint's hooks in commands, and its supervision by the guard.
+
+The endpoint finds the primary by itself; the hooks only spare its clients errors.
+"""
 
 import logging
 import shutil
@@ -19,16 +22,16 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
-_HOLD_SECONDS = 10  # then clients go on, whatever has become of haop
+_HOLD_SECONDS = 10  # then clients resume, even if haop has died
 _READY_SECONDS = 10.0
 
-_LOOK_SECONDS, _LONGEST_PAUSE = 1.0, 60.0
+_PROBE_SECONDS, _MAX_BACKOFF_SECONDS = 1.0, 60.0
 _STOPPED_BY_HAND = "exit code 0"
 
 
 class EndpointFeature(Feature):
     def before_up(self, cluster: Cluster) -> None:
-        """With processes, refuse what would keep it from starting. For containers their runtime does that.
+        """Check that a local endpoint process can start. For containers, the runtime checks that.
 
         Raises:
             Refused: HAProxy is not installed, or a port is in use.
@@ -49,7 +52,7 @@ class EndpointFeature(Feature):
         """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""
         if not _is_running(cluster, PrimaryEndpoint.name):
             return
-        accept_older_timeline(cluster)
+        _accept_older_timeline(cluster)
         with suppress(DeadlineExceeded):  # then `haop status` says why
             wait_until(
                 lambda: not findings.problem(cluster), deadline=_READY_SECONDS, pause=0.1, waiting_for="the endpoint"
@@ -60,21 +63,21 @@ class EndpointFeature(Feature):
 
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
         if promotion.reinstated:
-            accept_older_timeline(cluster)
+            _accept_older_timeline(cluster)
 
     @contextmanager
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> Iterator[EventCallback]:
-        """From a planned stop of the primary on, new connections wait: a server that shuts down would refuse them."""
+        """Hold new connections during a planned stop: a primary that is shutting down would refuse them."""
 
-        def tell(event: str, node: str) -> None:
+        def on_event(event: str, node: str) -> None:
             if event == "stopping":
                 _run_command(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
             note(event, node)
 
         try:
-            yield tell
+            yield on_event
         except BaseException:  # the primary may not have been stopped
             _run_command(cluster, PrimaryEndpoint.name, "resume")
             raise
@@ -83,8 +86,8 @@ class EndpointFeature(Feature):
 FEATURE = EndpointFeature()
 
 
-def accept_older_timeline(cluster: Cluster) -> None:
-    """For after haop has made sure that there is only one primary."""
+def _accept_older_timeline(cluster: Cluster) -> None:
+    """Let the endpoints accept a primary on an older timeline. Call only if there is just one primary."""
     for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
         _run_command(cluster, name, "forget")
 
@@ -102,27 +105,27 @@ def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
 
 
 class Supervision:
-    """Of the endpoints of one cluster."""
+    """Detects dead endpoints for the guard, with exponential backoff."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         sidecars = cluster.project.spec.sidecars
         self._due = {name: 0.0 for name, sidecar in sidecars.items() if isinstance(sidecar, PrimaryEndpoint)}
-        self._pauses = dict.fromkeys(self._due, _LOOK_SECONDS)  # longer for one that ends again and again
+        self._backoff = dict.fromkeys(self._due, _PROBE_SECONDS)  # doubles while an endpoint keeps dying
 
     def dead(self, now: float) -> Iterator[str]:
-        """Those that are to be started now."""
+        """The endpoints that are due for a restart."""
         for name in [name for name, due in self._due.items() if due <= now]:
-            self._due[name] = now + _LOOK_SECONDS
+            self._due[name] = now + _PROBE_SECONDS
             if self.why_dead(name):
-                self._due[name] = now + self._pauses[name]
-                self._pauses[name] = min(2 * self._pauses[name], _LONGEST_PAUSE)
+                self._due[name] = now + self._backoff[name]
+                self._backoff[name] = min(2 * self._backoff[name], _MAX_BACKOFF_SECONDS)
                 yield name
             else:
-                self._pauses[name] = _LOOK_SECONDS
+                self._backoff[name] = _PROBE_SECONDS
 
     def why_dead(self, name: str) -> str | None:
-        """How it has ended; None if it runs, or an operator has stopped or removed its container."""
+        """How the endpoint exited; None if it runs, or an operator stopped or removed its container."""
         found = self._cluster.runtime.state(name)
         if found.state in {State.RUNNING, State.PAUSED}:
             return None

@@ -1,4 +1,4 @@
-"""Findings about the way of applications to the primary."""
+"""Findings about how applications reach the primary."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -21,7 +21,7 @@ _WATCHED, _PERSISTENT, _ATTEMPTS = timedelta(seconds=30), timedelta(seconds=2), 
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """That it does not lead to the primary, that it has died, and that an application writes to a standby."""
+    """Report an endpoint that is broken, outdated or restarted, and applications that write to a standby."""
     if not status.primary:
         return
     name = PrimaryEndpoint.name
@@ -55,7 +55,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def problem(cluster: Cluster) -> str | None:
-    """Why the running endpoint does not lead to a primary; None if it does. Asked from within: it may have no port."""
+    """Why the running endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
     try:
         in_recovery = cluster.runtime.run_script(cluster.services()[PrimaryEndpoint.name], "check")
     except HaopError as error:
@@ -64,7 +64,7 @@ def problem(cluster: Cluster) -> str | None:
 
 
 def _is_outdated(cluster: Cluster) -> bool:
-    """Of a container that haop does not create."""
+    """Whether the endpoint's container, which haop does not create, has old settings or an old script."""
     service = cluster.services()[PrimaryEndpoint.name]
     wanted = f"{service.environment['HAOP_SCRIPT']} {service.environment['HAOP_ALLOW']}"
     with suppress(HaopError):
@@ -73,7 +73,7 @@ def _is_outdated(cluster: Cluster) -> bool:
 
 
 def _last_restart(cluster: Cluster, name: str) -> datetime | None:
-    """By its own script, or by the guard."""
+    """The time of the latest recent restart, by the endpoint's own script or by the guard."""
     since = SYSTEM_CLOCK.now() - _RECENT
     by_script = (line.at for line in cluster.runtime.logs([name], since=since) if "HAProxy was killed" in line.message)
     by_guard = (event.at for event in cluster.project.events(since) if (event.action, event.node) == (RESTART, name))
@@ -81,7 +81,7 @@ def _last_restart(cluster: Cluster, name: str) -> datetime | None:
 
 
 def _writes_to(cluster: Cluster, standby: str) -> Iterator[Finding]:
-    """From its log: such a client may connect anew for each attempt."""
+    """Find refused writes in the standby's log: such a client may reconnect for each attempt."""
     lines = cluster.runtime.logs([standby], since=SYSTEM_CLOCK.now() - _WATCHED)
     refused = [line for line in lines if line.code == _READ_ONLY and not (line.client or "").startswith("haop")]
     if len(refused) < _ATTEMPTS or refused[-1].at - refused[0].at < _PERSISTENT:
@@ -91,7 +91,7 @@ def _writes_to(cluster: Cluster, standby: str) -> Iterator[Finding]:
     address = "haop dsn; if it takes only one host, add [endpoint] to haop.toml"
     if cluster.project.spec.endpoint:
         address = "haop dsn --route endpoint"
-    # Of no node: a switchover to that standby must stay possible.
+    # The finding names no node: a switchover to that standby must stay possible.
     yield Finding(
         code="writes-to-standby",
         severity=Severity.WARNING,

@@ -1,1 +1,4 @@
-"""PgBouncer in front of the cluster, so that a planned switchover costs no client an error."""
+"""PgBouncer in front of the cluster, so that clients get no error in a planned switchover.
+
+Begin with `feature.py`, which pauses and checks the pooler; `config.py` defines its service.
+"""

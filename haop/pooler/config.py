@@ -1,4 +1,4 @@
-"""PgBouncer, so that a planned switchover costs no client an error."""
+"""The table `[pooler]` of `haop.toml`, and the PgBouncer service that it becomes."""
 
 import math
 from collections.abc import Mapping
@@ -13,12 +13,12 @@ from haop.model.service import Service
 from haop.system.files import built, shipped, sources
 
 PORT = 6432
-READS = "_read"  # at the end of the database's name: leads to a standby; templates/pooler/routing.sh has it, too
+READS = "_read"  # a database name's suffix that selects a standby; templates/pooler/routing.sh has it, too
 _CLIENTS = 1000
 _PAUSE_SECONDS = 5.0
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.1, 30  # well within query_wait_timeout of templates/pooler/config.sh
-_SWITCH_SECONDS = 10  # after the pause's own time: then clients go on, whatever has become of haop
-_USER = "6432"  # that of compose/pgbouncer/Dockerfile
+_SWITCH_SECONDS = 10  # added to the pause timeout; then clients resume, even if haop has died
+_USER = "6432"  # the user of compose/pgbouncer/Dockerfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,6 @@ class Pooler(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """The pooler, if `haop.toml` has the table."""
         if not given:
             return None
         made = cls(
@@ -55,15 +54,15 @@ class Pooler(Sidecar):
 
     @property
     def longest_wait_seconds(self) -> int:
-        """Of a client in a pause, also of one that logs in: its timeout for that must be longer."""
+        """The longest that a pause holds a client, also during login; its connect timeout must be longer."""
         return math.ceil(self.pause_timeout_seconds) + _SWITCH_SECONDS
 
     def on(self, host: str) -> Self:
-        """On its loopback interface."""
+        """The pooler of one host, which listens on that host's loopback interface."""
         return replace(self, host=host)
 
     def service(self, around: Surroundings) -> Service:
-        """The service; its role may only look up the verifiers of others."""
+        """The service's role may only look up the verifiers of other roles."""
         password = derived_password(around.secrets["POSTGRES_PASSWORD"], POOLER)
         size = self.size or pool_size(around.max_connections, len(poolers(around.beside)))
         secrets = {"password": f"{password}\n", "size": f"{size}\n"}
@@ -87,12 +86,12 @@ class Pooler(Sidecar):
                 "HAOP_BINDIR": "",
                 "HAOP_LISTEN": "*" if around.apart else "127.0.0.1",
                 "HAOP_PORT": str(PORT if around.apart else self.port),
-                "HAOP_HOSTS": " ".join(place.host for place in around.places),
-                "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
+                "HAOP_HOSTS": " ".join(address.host for address in around.places),
+                "HAOP_PORTS": " ".join(str(address.port) for address in around.places),
                 "HAOP_TLS": "require" if around.require_tls else "allow",
                 "HAOP_DATABASE": around.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
-                # Another script needs a restart: then the service counts as outdated, and `haop up` asks.
+                # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("pooler.sh", *sources("pooler/pooler.sh.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
@@ -102,10 +101,10 @@ class Pooler(Sidecar):
 
 
 def pool_size(max_connections: int, count: int) -> int:
-    """The sessions of one pool, with so many poolers: a fifth of a server's connections, or less.
+    """The size of one pool, given `count` poolers: at most a fifth of a server's connections.
 
-    Without a standby each pooler has two pools on the primary, of writes and of reads. All of them together leave a
-    fifth to haop and to those who connect directly.
+    Without a standby each pooler has two pools on the primary, for writes and for reads. All pools together leave a
+    fifth to haop and to clients that connect directly.
 
     >>> pool_size(100, 1), pool_size(100, 3), pool_size(200, 5), pool_size(4, 1)
     (20, 13, 16, 1)
@@ -114,7 +113,7 @@ def pool_size(max_connections: int, count: int) -> int:
 
 
 def poolers(sidecars: Mapping[str, Sidecar]) -> Mapping[str, Pooler]:
-    """Those among them, by name: over several hosts one on each."""
+    """The poolers among the sidecars, by name; with several hosts, one per host."""
     return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, Pooler)}
 
 

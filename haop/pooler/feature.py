@@ -1,4 +1,4 @@
-"""PgBouncer during a change of the primary: its clients wait, and get no error."""
+"""The pooler's hooks and findings. During a switchover, PgBouncer's clients wait and get no error."""
 
 import csv
 import logging
@@ -25,21 +25,21 @@ from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _READY_SECONDS = 10.0
-_PREPARES_SINCE = (1, 21)  # templates/pooler/config.sh has it, too
+_PREPARED_STATEMENTS_SINCE = (1, 21)  # templates/pooler/config.sh has it, too
 
-_NO_NAME = re.compile(r'\b\d|[^\w .,;*()"=]')
+_VALUE_START = re.compile(r'\b\d|[^\w .,;*()"=]')
 _HEAD = 60  # characters
 
 
 class PoolerFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Create what it needs on the primary, and wait until it leads there."""
+        """Create the pooler's role and function on the primary, and wait until the pooler leads there."""
         if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
             password = derived_password(cluster.secrets.postgres_password, POOLER)
             _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
             with suppress(DeadlineExceeded):  # then `haop status` says why
                 wait_until(
-                    lambda: all(found.severity is Severity.INFO for found in _access(cluster, primary.name)),
+                    lambda: all(found.severity is Severity.INFO for found in _access_findings(cluster, primary.name)),
                     deadline=_READY_SECONDS,
                     pause=0.1,
                     waiting_for="the pooler",
@@ -53,18 +53,18 @@ class PoolerFeature(Feature):
             return ()
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
-        return _access(cluster, status.primary.name) if status.primary else ()
+        return _access_findings(cluster, status.primary.name) if status.primary else ()
 
     @contextmanager
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> Iterator[EventCallback]:
-        """From a planned stop of the primary on its clients wait; the pooler itself notices who accepts writes then."""
+        """Pause the clients during a planned stop; the pooler finds the new primary by itself."""
         if not (found := Pooled.of(cluster)):
             yield note
             return
 
-        def tell(event: str, node: str) -> None:
+        def on_event(event: str, node: str) -> None:
             if event == "stopping":
                 with ThreadPoolExecutor(len(found), thread_name_prefix="pooler") as pool:
                     try:
@@ -75,8 +75,8 @@ class PoolerFeature(Feature):
             note(event, node)
 
         try:
-            yield tell
-        except BaseException:  # whoever is the primary now gets them
+            yield on_event
+        except BaseException:  # resume the clients on whichever node is the primary
             for pooled in found:
                 with suppress(HaopError):
                     pooled.resume()
@@ -88,7 +88,7 @@ FEATURE = PoolerFeature()
 
 @dataclass(frozen=True, slots=True)
 class Pooled:
-    """A pooler that runs."""
+    """A running pooler."""
 
     cluster: Cluster
     runtime: Runtime
@@ -96,17 +96,17 @@ class Pooled:
 
     @classmethod
     def of(cls, cluster: Cluster) -> "tuple[Pooled, ...]":
-        """Those of a cluster: over several hosts one on each."""
+        """The running poolers of a cluster; with several hosts, one per host."""
         runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
         running = [name for name in names if runtime.state(name).state is State.RUNNING]
         services = cluster.services() if running else {}
         return tuple(cls(cluster, runtime, services[name]) for name in running)
 
     def hold(self, *, force: bool = False) -> None:
-        """Wait for the open transactions to end, and let none begin. With `force`, end those that last.
+        """Block new transactions, and wait for open ones. With `force`, terminate those that outlast the timeout.
 
         Raises:
-            HaopError: one does not end; clients go on.
+            HaopError: a transaction is still open; the clients are resumed.
         """
         pooler = poolers(self.cluster.project.spec.sidecars)[self.service.name]
         seconds = pooler.pause_timeout_seconds
@@ -118,23 +118,23 @@ class Pooled:
         if not blocked.strip():
             return
         primary, admin = self.cluster.engine.observe().primary, self.cluster.accounts.admin
-        open_ones = blocking(primary.endpoint, admin, seconds, end=force) if primary else ()
+        transactions = _long_transactions(primary.endpoint, admin, seconds, terminate=force) if primary else ()
         if not force:
-            what = "; ".join(open_ones) or "it has ended by now"
+            what = "; ".join(transactions) or "it has ended by now"
             message = f"the pooler waits for a transaction, which haop switchover --force would end: {what}"
             raise HaopError(message, hint="try again")
-        self.hold()  # also if none was found: the pooler of another host has waited for the same, and was first
+        self.hold()  # even if none was found: the hold of another host's pooler may have terminated it first
 
     def resume(self) -> None:
-        """Let transactions begin."""
+        """Allow new transactions again."""
         self.runtime.run_script(self.service, "resume")
 
 
 def version(cluster: Cluster) -> str:
-    """That of its package; "" if there is no pooler.
+    """The version of the PgBouncer package; "" if there is no pooler.
 
     Raises:
-        HaopError: it does not run.
+        HaopError: the pooler is not running.
     """
     if not poolers(cluster.project.spec.sidecars):
         return ""
@@ -149,7 +149,7 @@ def version_findings(package: str) -> tuple[Finding, ...]:
     >>> [len(version_findings(each)) for each in ("1.18.0-1+deb12u1", "1.20.1", "1.21.0", "")]
     [1, 1, 0, 0]
     """
-    if not package or tuple(map(int, re.findall(r"\d+", package)[:2])) >= _PREPARES_SINCE:
+    if not package or tuple(map(int, re.findall(r"\d+", package)[:2])) >= _PREPARED_STATEMENTS_SINCE:
         return ()
     return (
         Finding(
@@ -163,9 +163,9 @@ def version_findings(package: str) -> tuple[Finding, ...]:
 
 
 def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
-    """The rows of PgBouncer's SHOW POOLS but that of its console, each with the name of its `pooler`, if it answers."""
+    """The rows of SHOW POOLS of each pooler that answers, without the console's, with the added key `pooler`."""
     rows: list[Mapping[str, str]] = []
-    with suppress(HaopError):  # a finding says so
+    with suppress(HaopError):  # reported by a finding
         for pooled in Pooled.of(cluster):
             table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
             rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
@@ -173,7 +173,7 @@ def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
 
 
 def _prepare_server(primary: Endpoint, admin: Login, database: str, password: str) -> None:
-    """Create the role and its function in a database, and set its password. Safe to call twice.
+    """Create the pooler's role and auth function in a database, and set its password. Idempotent.
 
     Raises:
         ConnectionFailed: the server does not answer, or refuses it.
@@ -184,8 +184,8 @@ def _prepare_server(primary: Endpoint, admin: Login, database: str, password: st
         roles.ensure_passwords(link, {POOLER: password})
 
 
-def is_superuser(primary: Endpoint, admin: Login, role: str) -> bool:
-    """Whether the role is one, so that PgBouncer refuses it.
+def _is_superuser(primary: Endpoint, admin: Login, role: str) -> bool:
+    """Whether the role is a superuser, which PgBouncer refuses.
 
     Raises:
         Unanswered: the server does not answer.
@@ -194,10 +194,10 @@ def is_superuser(primary: Endpoint, admin: Login, role: str) -> bool:
         return link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s AND rolsuper", [role]).fetchone() is not None
 
 
-def blocking(primary: Endpoint, admin: Login, seconds: float, *, end: bool = False) -> tuple[str, ...]:
-    """A sentence for each transaction of an ordinary role that has been open for so long, the oldest first.
+def _long_transactions(primary: Endpoint, admin: Login, seconds: float, *, terminate: bool = False) -> tuple[str, ...]:
+    """Describe each transaction of an ordinary role that is older than `seconds`, the oldest first.
 
-    With `end`, their sessions are ended.
+    With `terminate`, their sessions are terminated.
     """
     with connected(primary, admin) as link:
         rows = link.execute(
@@ -206,7 +206,7 @@ def blocking(primary: Endpoint, admin: Login, seconds: float, *, end: bool = Fal
             " AND usesysid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper) ORDER BY xact_start",
             [seconds],
         ).fetchall()
-        for pid, *_ in rows if end else ():
+        for pid, *_ in rows if terminate else ():
             link.execute("SELECT pg_terminate_backend(%s)", [pid])
     return tuple(
         f"process {pid} of {user}, {state} for {age} s ({_head(text)})" for pid, user, age, state, text in rows
@@ -220,17 +220,17 @@ def _head(statement: str) -> str:
     ('UPDATE t1 SET pin = ...', 'ALTER ROLE a PASSWORD ...', 'BEGIN')
     """
     line = " ".join(statement.split())
-    head = _NO_NAME.split(line, maxsplit=1)[0][:_HEAD]
+    head = _VALUE_START.split(line, maxsplit=1)[0][:_HEAD]
     return head if head == line else f"{head}..."
 
 
-def _access(cluster: Cluster, primary: str) -> Iterator[Finding]:
-    """PgBouncer may run and be paused, refuse the application, or have lost the primary."""
+def _access_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
+    """Findings for a running PgBouncer that is paused, refuses the application, or has lost the primary."""
     spec = cluster.project.spec
     if not poolers(spec.sidecars):
         return
-    with suppress(Unanswered):  # a finding of its own
-        if is_superuser(cluster.runtime.endpoint(primary), cluster.accounts.admin, spec.owner):
+    with suppress(Unanswered):  # reported by another finding
+        if _is_superuser(cluster.runtime.endpoint(primary), cluster.accounts.admin, spec.owner):
             yield Finding(
                 code="pooler-superuser",
                 severity=Severity.INFO,
@@ -241,7 +241,7 @@ def _access(cluster: Cluster, primary: str) -> Iterator[Finding]:
     if not isinstance(pooler := spec.sidecars.get(Pooler.name), Pooler):
         return  # over several hosts each listens on its own loopback interface
     if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
-        return  # a finding of its own
+        return  # reported by another finding
     try:
         if not roles.is_read_only(
             Endpoint("127.0.0.1", pooler.port), replace(cluster.accounts.application, pooled=True)

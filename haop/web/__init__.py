@@ -1,1 +1,1 @@
-"""The application's side: the sidecars `[web]` and `[redis]`, and the demo application."""
+"""The application's side: the sidecars `[web]` and `[redis]` (begin with `config.py`), and the demo application."""

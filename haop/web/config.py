@@ -53,7 +53,6 @@ class Web(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """The sidecar, if `haop.toml` has the table."""
         if not given:
             return None
         environment = table.table("environment", required=False)
@@ -78,17 +77,14 @@ class Web(Sidecar):
 
     @property
     def programs(self) -> Mapping[str, str | None]:
-        """Its image, build folder and command."""
         return {"image": self.image, "build": self.build, "command": " ".join(self.command)}
 
     @property
     def folders(self) -> Mapping[str, str]:
-        """The folder of its Dockerfile."""
         return {"build": self.build} if self.build else {}
 
     @property
     def variables(self) -> Mapping[str, str]:
-        """The variables of `[web.environment]`."""
         return self.environment
 
     @property
@@ -97,8 +93,8 @@ class Web(Sidecar):
         return self.passwords is Passwords.ENV
 
     def service(self, around: Surroundings) -> Service:
-        """The service; it gets the URLs of its databases in files or in environment variables."""
-        if missing := sorted(self._wanted() - around.secrets.keys()):
+        """The application gets its database URLs in files or in environment variables."""
+        if missing := sorted(self._required_variables() - around.secrets.keys()):
             raise BadConfiguration(
                 f".env: {missing[0]} is missing, but [web.environment] in haop.toml uses it",
                 hint=f"add {missing[0]}=... to .env",
@@ -135,7 +131,7 @@ class Web(Sidecar):
             files={} if self.image or self.build else _demo(),
         )
 
-    def _wanted(self) -> set[str]:
+    def _required_variables(self) -> set[str]:
         """The variables that the environment takes from `.env` without a default: `${NAME}`, `$NAME`."""
         return {a or b for value in self.environment.values() for a, b in _PLACEHOLDER.findall(value.replace("$$", ""))}
 
@@ -165,9 +161,10 @@ def _urls(around: Surroundings) -> Mapping[str, tuple[str, str, str, str]]:
     """Each URL variable with scheme, user, key of the password, and the rest. Clients find the primary themselves."""
     hosts = ",".join(f"{node}:5432" for node in around.nodes)
 
-    def url(places: str, wants: str, longer: int = 0) -> tuple[str, str, str, str]:
+    def url(addresses: str, session_attrs: str, extra_timeout: int = 0) -> tuple[str, str, str, str]:
         tls = f"sslmode=verify-full&sslrootcert={_RUN}/ca.crt"
-        rest = f"{places}/{around.database}?connect_timeout={3 + longer}&{tls}&target_session_attrs={wants}"
+        options = f"connect_timeout={3 + extra_timeout}&{tls}&target_session_attrs={session_attrs}"
+        rest = f"{addresses}/{around.database}?{options}"
         return "postgresql", around.owner, "DATABASE_PASSWORD", rest
 
     urls = {"DATABASE_URL": url(hosts, "read-write"), "DATABASE_READ_URL": url(hosts, "prefer-standby")}
@@ -205,7 +202,7 @@ class Redis(Sidecar):
         return cls(port=free_port(PORT))
 
     def service(self, around: Surroundings) -> Service:
-        """The service; its password is in a file that only Redis can read."""
+        """The password is in a file that only Redis can read."""
         return Service(
             name=self.name,
             image=self.image,

@@ -21,10 +21,10 @@ from haop.system.programs import run, spawn
 from haop.system.waiting import wait_until
 from haop.web.config import demo_folder
 
-_NEEDS = ("django", "gunicorn", "redis")
+_REQUIRED_PACKAGES = ("django", "gunicorn", "redis")
 _HOST, _FIRST_PORT = "127.0.0.1", 8000
 _LIVE, _LIST = "/api/health/live", "/"
-_START_SECONDS, _END_SECONDS, _ANSWER_SECONDS = 30.0, 15.0, 10.0
+_START_SECONDS, _STOP_SECONDS, _ANSWER_SECONDS = 30.0, 15.0, 10.0
 _PACE_SECONDS = 0.05  # leaves enough CPU time for the drill's own clients
 
 
@@ -34,7 +34,7 @@ class Site:
 
     port: int
     pid: int
-    process: str | None  # its identity: process IDs are reused
+    process: str | None  # the process's identity: process IDs are reused
     log: Path
 
     @property
@@ -50,7 +50,7 @@ class Pages:
     asked: int = 0
     failed: int = 0
     slowest_seconds: float = 0.0
-    problem: str | None = None  # of the first that failed
+    problem: str | None = None  # of the first failed request
 
 
 def require() -> None:
@@ -59,7 +59,7 @@ def require() -> None:
     Raises:
         Refused: a Python package is not installed.
     """
-    if missing := [name for name in _NEEDS if not find_spec(name)]:
+    if missing := [name for name in _REQUIRED_PACKAGES if not find_spec(name)]:
         packages = "django psycopg-pool gunicorn redis"
         raise Refused(
             f"the demo application needs Python packages that are not installed: {', '.join(missing)}",
@@ -68,7 +68,7 @@ def require() -> None:
 
 
 def prepare(cluster: Cluster) -> None:
-    """Create its tables and its first items, if they are missing."""
+    """Create the application's tables and first items, if they are missing."""
     folder = _folder(cluster)
     folder.mkdir(mode=0o700, exist_ok=True)
     _url_file(cluster).touch(mode=0o600)
@@ -80,10 +80,10 @@ def prepare(cluster: Cluster) -> None:
 
 
 def start(cluster: Cluster) -> Site:
-    """Start it on a free local port, and wait until it answers.
+    """Start the application on a free local port, and wait until it answers.
 
     Raises:
-        HaopError: it ended, or does not answer.
+        HaopError: the application exited, or does not answer.
     """
     port, log = free_ports(1, _FIRST_PORT), _folder(cluster) / "log"
     environment = {**_environment(cluster), "HOST": _HOST, "PORT": str(port)}
@@ -95,21 +95,21 @@ def start(cluster: Cluster) -> Site:
     except BaseException as error:
         end(site)
         if isinstance(error, DeadlineExceeded):
-            raise HaopError(f"{error.message}; the end of its log: {_log_end(log)}") from None
+            raise HaopError(f"{error.message}; the end of its log: {_log_tail(log)}") from None
         raise
     return site
 
 
 @contextmanager
 def asked(site: Site) -> Iterator[Pages]:
-    """Request the list of items again and again while the context is open."""
+    """Request the list page repeatedly during the block."""
     pages, stop = Pages(), threading.Event()
 
     def read() -> None:
         while not stop.wait(_PACE_SECONDS):
-            begun = time.monotonic()
+            started = time.monotonic()
             problem = _problem(site, _LIST)
-            pages.slowest_seconds = max(pages.slowest_seconds, time.monotonic() - begun)
+            pages.slowest_seconds = max(pages.slowest_seconds, time.monotonic() - started)
             pages.asked += 1
             if problem:
                 pages.failed += 1
@@ -125,19 +125,19 @@ def asked(site: Site) -> Iterator[Pages]:
 
 
 def end(site: Site) -> None:
-    """Stop it after it has answered the current requests."""
+    """Stop the application after it has answered the current requests."""
     pids.signal_to(site.pid, site.process, signal.SIGTERM)
     try:
-        _await_end(site)
+        _await_exit(site)
     except DeadlineExceeded:
-        pids.signal_to(site.pid, site.process, signal.SIGKILL)  # its workers then end by themselves
-        _await_end(site)
+        pids.signal_to(site.pid, site.process, signal.SIGKILL)  # its workers then exit by themselves
+        _await_exit(site)
 
 
-def _await_end(site: Site) -> None:
+def _await_exit(site: Site) -> None:
     wait_until(
         lambda: not pids.lives(site.pid, site.process),
-        deadline=_END_SECONDS,
+        deadline=_STOP_SECONDS,
         waiting_for=f"the application (process {site.pid}) to end",
     )
 
@@ -152,7 +152,7 @@ def _url_file(cluster: Cluster) -> Path:
 
 
 def _environment(cluster: Cluster) -> Mapping[str, str]:
-    """Has no secrets, and keeps Python from writing into the installation."""
+    """The application's environment. It has no secrets, and keeps Python from writing into the installation."""
     installation = Path(__file__).parents[2]
     return {
         "DATABASE_URL_FILE": str(_url_file(cluster)),
@@ -163,7 +163,7 @@ def _environment(cluster: Cluster) -> Mapping[str, str]:
 
 def _answers(site: Site) -> bool:
     if not pids.lives(site.pid, site.process):
-        raise HaopError(f"the application ended at startup: {_log_end(site.log)}")
+        raise HaopError(f"the application ended at startup: {_log_tail(site.log)}")
     return _problem(site, _LIVE) is None
 
 
@@ -181,7 +181,7 @@ def _problem(site: Site, path: str) -> str | None:
     return None if answer.status == http.client.OK else f"HTTP status {answer.status}"
 
 
-def _log_end(log: Path) -> str:
+def _log_tail(log: Path) -> str:
     if not log.exists():
         return "empty"
     with log.open("rb") as file:

@@ -1,4 +1,4 @@
--- What `haop adopt` needs to know about an existing server, as one JSON object. PostgreSQL 15 and newer; needs a
+-- The facts that `haop adopt` needs about an existing server, as one JSON object. PostgreSQL 15 and newer; needs a
 -- superuser. "settings" has the values from files and the command line that differ from the default, as they are after
 -- a restart. "rules" has the lines of pg_hba.conf that the official image does not write itself.
 SELECT json_build_object(

@@ -1,5 +1,5 @@
 -- The numbered files run in this order, in one session of psql in a restored copy that is deleted afterwards. They move
--- what is to be restored into new schemas, for pg_dump. PostgreSQL 15 and newer.
+-- the objects to restore into new schemas, for pg_dump. PostgreSQL 15 and newer.
 --
 -- DDL and queries on a table may call any user's functions, even while they are planned. So the superuser only reads and
 -- updates catalogs. Variables: wish (JSON), new (the first new schema), folder (has the file "live", and gets the results).
@@ -71,7 +71,7 @@ UPDATE objects SET kind = NULL FROM pg_type WHERE (pg_type.tableoid, pg_type.oid
 CREATE INDEX ON objects (name);
 ANALYZE objects;
 
--- The whole of which an object is a part: the table of an index, the element of an array type, the extension of a function.
+-- The top-level object of each part: the table of an index, the element of an array type, the extension of a function.
 CREATE TEMP TABLE parts AS
 WITH RECURSIVE step (part, whole) AS (
     SELECT pg_temp.key(classid, objid), pg_temp.key(refclassid, refobjid) FROM pg_depend

@@ -1,4 +1,4 @@
--- Finds all that the wanted objects need, and which of it has to come along. The table "fingerprints" is definitions.sql.
+-- Finds the dependencies of the requested objects, and which to restore. The table "fingerprints" is definitions.sql.
 \set live `cat :'folder'/live`
 CREATE TEMP TABLE live AS
 SELECT split_part(each, ',', 1) AS name, split_part(each, ',', 2) AS definition,
@@ -18,7 +18,7 @@ UNION ALL
 SELECT pg_temp.key(tableoid, oid), true FROM pg_extension WHERE NOT :'wish'::jsonb -> 'extensions' ? extname;
 CREATE INDEX ON differing (key);
 
--- "owns": a partition or the sequence of a serial column, which come whenever their table does.
+-- "owns": a partition or the sequence of a serial column, which are restored whenever their table is.
 CREATE TEMP TABLE edges AS
 WITH owned (owner, key) AS (
     SELECT pg_temp.key(refclassid, refobjid), key FROM pg_depend JOIN objects USING (classid, objid)
@@ -37,7 +37,7 @@ CREATE INDEX ON edges (needer);
 CREATE INDEX ON edges (needed);
 ANALYZE edges, differing, wanted;
 
--- PostgreSQL does not record what the text of a function uses. These are the objects that it names.
+-- PostgreSQL does not record the dependencies of a function body. These are the objects that the body names.
 CREATE FUNCTION pg_temp.named_by(routine bigint) RETURNS SETOF bigint STABLE LANGUAGE sql AS $body$
     SELECT DISTINCT whole FROM objects AS caller
     JOIN pg_proc ON (pg_proc.tableoid, pg_proc.oid) = (caller.classid, caller.objid)
@@ -49,7 +49,7 @@ CREATE FUNCTION pg_temp.named_by(routine bigint) RETURNS SETOF bigint STABLE LAN
         AND (objects.home IN (caller.home, 'public') OR strpos(lower(concat(prosrc, proconfig)), lower(objects.home)) > 0)
 $body$;
 
--- What is built on a changed object has changed, too. A table that is only referred to is not copied for a default's sake.
+-- An object that depends on a changed object counts as changed. A referenced table is not copied merely for a default.
 CREATE TEMP TABLE unusable AS
 WITH RECURSIVE restored (key) AS (
     SELECT key FROM wanted WHERE kind IN ('TABLE', 'VIEW', 'MATERIALIZED VIEW')

@@ -1,7 +1,7 @@
--- Records what stays out, under the names that it had, and removes it from the catalogs that pg_dump reads.
+-- Records the omitted objects under their former names, and removes them from the catalogs that pg_dump reads.
 CREATE FUNCTION pg_temp.identity(classid oid, objid oid) RETURNS text RETURN (pg_identify_object(classid, objid, 0)).identity;
 
--- Any role can make its table need another role's table, and must not get those rows that way.
+-- Any role can make its table depend on another role's table, and must not get those rows that way.
 CREATE TEMP TABLE withheld AS
 SELECT each.oid FROM pg_class AS each JOIN pg_class AS root ON root.oid = coalesce(pg_partition_root(each.oid), each.oid)
 WHERE each.oid IN (TABLE relations) AND each.relkind = 'r' AND NOT EXISTS (
@@ -76,13 +76,13 @@ DELETE FROM pg_rewrite WHERE ev_class IN (TABLE relations) AND rulename <> '_RET
 UPDATE pg_class SET relrowsecurity = false, relforcerowsecurity = false WHERE oid IN (TABLE relations);
 UPDATE pg_proc SET proleakproof = false FROM coming WHERE key = pg_temp.key(pg_proc.tableoid, oid);  -- needs a superuser
 
--- A table whose parent stays behind stands alone: else it would be attached to the live parent.
+-- Detach a table whose parent is not restored: else it would be attached to the live parent.
 CREATE TEMP TABLE detached AS
 WITH cut AS (DELETE FROM pg_inherits WHERE inhrelid IN (TABLE relations) AND inhparent NOT IN (TABLE relations) RETURNING inhrelid)
 TABLE cut;
 UPDATE pg_class SET relispartition = false, relpartbound = NULL WHERE oid IN (TABLE detached);
 UPDATE pg_attribute SET attislocal = true, attinhcount = 0 WHERE attrelid IN (TABLE detached);
 UPDATE pg_constraint SET conislocal = true, coninhcount = 0, conparentid = 0 WHERE conrelid IN (TABLE detached);
--- And a sequence whose column stays behind has no owner.
+-- A sequence whose column is not restored loses its OWNED BY.
 DELETE FROM pg_depend WHERE classid = 'pg_class'::regclass AND refclassid = classid AND deptype = 'a'
     AND objid IN (TABLE relations) AND refobjid NOT IN (TABLE relations);

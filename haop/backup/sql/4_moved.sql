@@ -1,4 +1,4 @@
--- Moves what comes into the new schemas. Schemas of the past share a new one unless their names would collide. Partitions
+-- Moves the objects to restore into the new schemas. Former schemas share a new one unless their names would collide. Partitions
 -- begin in the second one, so that the first has the tables that were asked for.
 ALTER TABLE coming ADD partition boolean DEFAULT false;
 WITH partitions (key) AS (SELECT pg_temp.key(tableoid, oid) FROM pg_class WHERE relispartition)
@@ -29,7 +29,7 @@ BEGIN
     END IF;
 END $$;
 
--- An extension that is in another schema today is called by today's name.
+-- An extension that is in another schema in the live database is referenced in that schema.
 CREATE TEMP TABLE extensions AS
 SELECT key, pg_extension.oid, extname AS name, nspname AS home, comes,
     coalesce(:'wish'::jsonb -> 'extensions' ->> extname, nspname)::name AS schema

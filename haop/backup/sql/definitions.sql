@@ -1,5 +1,5 @@
 -- A fingerprint of each object that a table can need, to compare the live database with a restored copy. PostgreSQL 15
--- and newer; needs a superuser. It locks no table. The copy is physical, so what is unchanged has the same OIDs.
+-- and newer; needs a superuser. It locks no table. The copy is physical, so unchanged objects have the same OIDs.
 WITH columns AS (
     SELECT attrelid, string_agg(
         concat_ws(' ', quote_ident(attname), format_type(atttypid, atttypmod), attcollation::regcollation), ', ' ORDER BY attnum
@@ -37,7 +37,7 @@ WITH columns AS (
         ORDER BY maptokentype, mapseqno
     )) FROM pg_ts_config
 ), read AS (
-    -- To read a sequence takes a lock, and the table of locks is small. Those that no column owns come first.
+    -- Reading a sequence takes a lock, and the lock table is small. Sequences that no column owns come first.
     SELECT seqrelid, seqstart, seqincrement FROM pg_sequence JOIN pg_class ON oid = seqrelid WHERE relpersistence = 'p'
     ORDER BY (SELECT min(deptype::text) FROM pg_depend
         WHERE classid = pg_class.tableoid AND objid = seqrelid AND deptype IN ('a', 'i')) NULLS FIRST, seqrelid

@@ -1,4 +1,4 @@
--- Sets the search path to those of these schemas in which no other user can put a function in the way of the owner's.
+-- Sets the search path to those of these schemas in which no other user can create a function that shadows the owner's.
 -- PostgreSQL 15 and newer.
 SELECT set_config('search_path', coalesce(string_agg(quote_ident(nspname), ', ' ORDER BY place), ''), true)
 FROM unnest(%(schemas)s::text[]) WITH ORDINALITY AS list (name, place) JOIN pg_namespace ON nspname = name

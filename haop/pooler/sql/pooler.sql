@@ -1,5 +1,5 @@
--- What PgBouncer may know of the roles of this database, and no other client: the verifiers of those without special
--- rights. Safe to run again; needs a superuser.
+-- PgBouncer's role and its auth_query function, which only that role may call: it returns the verifiers of roles without
+-- special rights. Safe to run again; needs a superuser.
 DO $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'haop_pooler') THEN
