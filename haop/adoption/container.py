@@ -33,7 +33,7 @@ _DISABLE_LOGGING = (
     "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
 )
 # These override settings of the server, the database or the role that could make a session fail.
-_OPTIONS = {"PGOPTIONS": session.options(session.superuser(15))}
+_OPTIONS = {"PGOPTIONS": session.options(session.superuser_settings(15))}
 
 _CREATE_POSTGRES = """
 SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') \\gexec

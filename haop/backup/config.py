@@ -9,7 +9,7 @@ from typing import ClassVar, Self
 from haop.errors import BadConfiguration
 from haop.model import authentication
 from haop.model.config.sections import IMAGE
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table, minutes_or_months
 from haop.model.service import Service, Volume
 from haop.model.settings import ARCHIVE
@@ -67,13 +67,13 @@ class Archive(Sidecar):
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
         made = cls(
-            repository=table.shaped("repository", _FOLDER, "the absolute path of a folder") or "",
-            host=table.shaped("host", _HOST, "the name of a host"),
+            repository=table.matching("repository", _FOLDER, "the absolute path of a folder") or "",
+            host=table.matching("host", _HOST, "the name of a host"),
             times=table.texts("times") if "times" in table.values else ("03:00",),
             full_seconds=table.duration("full_every", 7 * _DAY),
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
-            minimum=table.whole("minimum", at_least=1, default=2),
+            minimum=table.integer("minimum", at_least=1, default=2),
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
             accept_same_disk=table.flag("accept_same_disk", default=False),
@@ -96,18 +96,18 @@ class Archive(Sidecar):
         """The folder of the archived WAL."""
         return PurePosixPath(self.repository, "wal")
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The repository is mounted at its host path, so that paths in the container match `haop.toml`."""
-        users = {key: around.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
+        users = {key: context.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
         lines = [
-            authentication.line(place, user, around.secrets[f"{key}_PASSWORD"])
-            for place in around.places
+            authentication.passfile_line(place, user, context.secrets[f"{key}_PASSWORD"])
+            for place in context.endpoints
             for key, user in users.items()
         ]
-        secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": around.authority} if around.authority else {})}
+        secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": context.authority} if context.authority else {})}
         return Service(
             name=self.name,
-            image=around.image,
+            image=context.image,
             script="backup.sh",
             port=self.port,
             listens_on=0,
@@ -117,8 +117,8 @@ class Archive(Sidecar):
                 "HAOP_SECRETS": _SECRETS,
                 "HAOP_REPLICATION_USER": users["REPLICATION"],
                 "HAOP_MONITOR_USER": users["MONITOR"],
-                "HAOP_HOSTS": " ".join(place.host for place in around.places),
-                "HAOP_PORTS": " ".join(str(place.port) for place in around.places),
+                "HAOP_HOSTS": " ".join(place.host for place in context.endpoints),
+                "HAOP_PORTS": " ".join(str(place.port) for place in context.endpoints),
                 "HAOP_TIMES": " ".join(self.times),
                 "HAOP_FULL": f"{self.full_seconds:.0f}",
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
@@ -139,7 +139,7 @@ class Offsite(Sidecar):
 
     name: ClassVar[str] = "offsite"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
-    serves: ClassVar[bool] = False
+    serves_clients: ClassVar[bool] = False
     logs_as_node: ClassVar[bool] = True
     keys: ClassVar[tuple[str, ...]] = ("OFFSITE_KEY_ID", "OFFSITE_KEY", "OFFSITE_PASSWORD")
     templates: ClassVar[tuple[str, ...]] = ("offsite.sh",)
@@ -159,7 +159,7 @@ class Offsite(Sidecar):
             return None
         if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it
             raise SpecError(table.key("store"), "has a password; that belongs into .env, as OFFSITE_KEY")
-        store = table.shaped("store", re.compile(f"{_STORE.pattern}|{_SFTP.pattern}"), _EXPECTED) or ""
+        store = table.matching("store", re.compile(f"{_STORE.pattern}|{_SFTP.pattern}"), _EXPECTED) or ""
         sftp = _SFTP.fullmatch(store)
         if sftp and not 0 < int(sftp["port"] or 22) < 2**16:
             raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp['port']}")
@@ -169,10 +169,10 @@ class Offsite(Sidecar):
             store=sftp["path"].removeprefix("/~/") if sftp else store.removeprefix("s3://"),
             sftp=f"{sftp['user']} {sftp['host']} {sftp['port'] or 22}" if sftp else "",
             host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
-            endpoint=table.shaped("endpoint", _URL, "the URL of the store") or "",
-            region=table.shaped("region", _REGION, "the name of a region such as eu-central-1") or "",
-            limit=table.shaped("limit", _LIMIT, "bytes per second, such as 5M") or "0",
-            image=table.shaped("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
+            endpoint=table.matching("endpoint", _URL, "the URL of the store") or "",
+            region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
+            limit=table.matching("limit", _LIMIT, "bytes per second, such as 5M") or "0",
+            image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
         table.close()
         if not made.store:
@@ -184,13 +184,13 @@ class Offsite(Sidecar):
         """With SFTP the user is in `haop.toml`, and OFFSITE_KEY may be a private key, which has line breaks."""
         return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The keys and the password are in files that only the service can read."""
-        if not isinstance(archive := around.beside.get(Archive.name), Archive):
+        if not isinstance(archive := context.sidecars.get(Archive.name), Archive):
             raise BadConfiguration(
                 "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
             )
-        secrets = {name: around.secrets.get(f"OFFSITE_{name.upper()}", "") for name in ("key_id", "key", "password")}
+        secrets = {name: context.secrets.get(f"OFFSITE_{name.upper()}", "") for name in ("key_id", "key", "password")}
         if not secrets["key"]:
             hint = "add OFFSITE_KEY=... to .env: the user's password, or a private key in double quotes"
             raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)

@@ -70,7 +70,7 @@ def destination(cluster: Cluster, selection: Wish) -> Endpoint:
     """
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    if cluster.project.spec.sync_strict and not primary.server.confirming - {ARCHIVE}:
+    if cluster.project.spec.sync_strict and not primary.server.sync_standbys - {ARCHIVE}:
         raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         if not table_manifest.has_database(link, selection.database):
@@ -90,7 +90,9 @@ def execute(cluster: Cluster, recovery: Recovery, selection: Wish, progress: Pro
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
-    application = replace(cluster.accounts.application, session=settings.own(cluster.project.spec.postgres))
+    application = replace(
+        cluster.accounts.application, session=settings.session_settings(cluster.project.spec.postgres)
+    )
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
         as_application = selection.database == application.database and not table_import.roles(link).get(
             application.user

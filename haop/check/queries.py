@@ -10,7 +10,7 @@ from psycopg.rows import dict_row
 
 from haop.check.results import RoleFacts
 from haop.errors import ConnectionFailed, DeadlineExceeded
-from haop.model.diagnosis import Rule
+from haop.model.diagnosis import HbaRule
 from haop.model.service import Endpoint
 from haop.postgres import examine, replication
 from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
@@ -94,7 +94,7 @@ def encryption(endpoint: Endpoint, login: Login) -> Encryption:
         return Encryption(row[0], row[1], tuple((name, tls) for name, tls in link.execute(query("check/streams"))))
 
 
-def rules(endpoint: Endpoint, login: Login) -> tuple[Rule, ...]:
+def rules(endpoint: Endpoint, login: Login) -> tuple[HbaRule, ...]:
     """The lines of a node's `pg_hba.conf`.
 
     Raises:

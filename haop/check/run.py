@@ -9,7 +9,7 @@ from haop.check.compare import TableComparison
 from haop.check.results import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
 from haop.cluster import Cluster, access
 from haop.errors import ConnectionFailed, NoPrimary
-from haop.model.diagnosis import judge_rules
+from haop.model.diagnosis import hba_problems
 from haop.model.status import Reachable, Unreachable, no_primary_error
 from haop.operations import status as status_operation
 from haop.operations.status import Assessment
@@ -172,7 +172,7 @@ class _CheckRun:
     def hba(self) -> Iterator[Check]:
         def has_strict_rules(node: Reachable) -> Check:
             rules = queries.rules(node.endpoint, self.admin)
-            weak = judge_rules(rules)
+            weak = hba_problems(rules)
             return Check(
                 check="pg_hba",
                 node=node.name,

@@ -59,7 +59,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     from haop.project import guard_hold, locks, moved
 
     project = load_project(ctx)
-    moved.require_here(project, changing or str(ctx.info_name))
+    moved.require_not_moved(project, changing or str(ctx.info_name))
     if project.spec.adopted and ctx.info_name not in {"adopt", "down", "logs", "events"}:
         from haop.adoption.record import require_settled
 

@@ -14,7 +14,7 @@ from haop.engines.streaming.engine import StreamingEngine
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
 from haop.model.config.sections import max_connections
-from haop.model.config.sidecar import Surroundings
+from haop.model.config.sidecar import SidecarContext
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.model.server import Role
@@ -81,19 +81,19 @@ class Cluster:
             return nodes
         ca_file = self.project.tls / "ca.crt"
         service_network = spec.deployment.has_service_network
-        surroundings = Surroundings(
+        surroundings = SidecarContext(
             cluster=spec.name,
             nodes=tuple(node.name for node in spec.nodes),
             database=spec.database,
             owner=spec.owner,
-            places=tuple(
+            endpoints=tuple(
                 Endpoint(node.name, 5432) if service_network else self.runtime.endpoint(node.name)
                 for node in spec.nodes
             ),
-            apart=service_network,
+            own_network=service_network,
             image=node_image(spec),
             max_connections=max_connections(spec.parameters),
-            beside=spec.sidecars,
+            sidecars=spec.sidecars,
             secrets=self.secrets.values,
             authority=ca_file.read_text(encoding="utf-8") if ca_file.exists() else "",
             require_tls=spec.require_tls,

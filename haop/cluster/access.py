@@ -49,7 +49,7 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
 def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     try:
         with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as connection:
-            limited = roles.hindrances(connection, cluster.secrets.replication_user, _haop_roles(cluster))
+            limited = roles.login_limits(connection, cluster.secrets.replication_user, _haop_roles(cluster))
     except Unanswered:
         return  # the primary answered a moment ago: the next observation reports it
     for each in limited:

@@ -35,7 +35,7 @@ def examine(cluster: Cluster) -> Mapping[str, datetime | Gap]:
     def expiry(name: str) -> datetime | Gap:
         server, is_postgres = servers[name]
         try:
-            return certificates.end(_peer_certificate(server, cluster.project.tls, is_postgres=is_postgres))
+            return certificates.expiry(_peer_certificate(server, cluster.project.tls, is_postgres=is_postgres))
         except (OSError, HaopError) as error:
             return Gap(f"{name}: {error}")
 

@@ -9,7 +9,7 @@ from itertools import compress
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.model.diagnosis import Gap, PlaceSeen
+from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import examine
@@ -20,7 +20,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _ENOSPC_TEXT = "No space left on device"
 
 
-def inspect(cluster: Cluster, node: str) -> PlaceSeen | Gap:
+def inspect(cluster: Cluster, node: str) -> DiskFacts | Gap:
     """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
     if isinstance(cluster.runtime, LocalRuntime):
         return _inspect_local(cluster, node, cluster.runtime)
@@ -32,7 +32,7 @@ def inspect(cluster: Cluster, node: str) -> PlaceSeen | Gap:
         return Gap(f"{node}: {error.message}")
 
 
-def _inspect_local(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceSeen | Gap:
+def _inspect_local(cluster: Cluster, node: str, runtime: LocalRuntime) -> DiskFacts | Gap:
     data = cluster.project.state / "local" / node / "data"
     try:
         with runtime.run_as.files():
@@ -43,7 +43,7 @@ def _inspect_local(cluster: Cluster, node: str, runtime: LocalRuntime) -> PlaceS
     except (HaopError, OSError) as error:
         return Gap(f"{node}: {error}")
     block = disk.f_frsize
-    return PlaceSeen(
+    return DiskFacts(
         filesystem=str(status.st_dev),
         free_bytes=disk.f_bavail * block,
         size_bytes=disk.f_blocks * block,

@@ -82,7 +82,11 @@ class Target:
 
     def libpq_parameters(self) -> Parameters:
         """`parameters()`, plus the parameters that only libpq has."""
-        return {**self.parameters(), **authentication.asked(self.ca, pooled=self.pooled), **_KEEPALIVE}
+        return {
+            **self.parameters(),
+            **authentication.verification_parameters(self.ca, pooled=self.pooled),
+            **_KEEPALIVE,
+        }
 
 
 def libpq(target: Target) -> str:
@@ -94,7 +98,7 @@ def libpq(target: Target) -> str:
     'postgresql://shop@db1:1,db2:2/shop?target_session_attrs=read-write&connect_timeout=3&require_auth=scram-sha-256&keepalives_idle=5&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000'
     """
     if target.route == "endpoint":
-        return _uri(target, target.tls() or authentication.asked(None))
+        return _uri(target, target.tls() or authentication.verification_parameters(None))
     return _uri(target, target.libpq_parameters())
 
 
@@ -129,7 +133,7 @@ def node(target: Target) -> str:
         {
             **role,
             "connect_timeout": target.connect_seconds,
-            **authentication.asked(target.ca, pooled=target.pooled),
+            **authentication.verification_parameters(target.ca, pooled=target.pooled),
             **pooled,
         },
     )
@@ -272,7 +276,7 @@ def env(target: Target) -> str:
         **({} if target.password is None else {"PGPASSWORD": target.password}),
         "PGTARGETSESSIONATTRS": target.session,
         "PGCONNECT_TIMEOUT": str(target.connect_seconds),
-        **authentication.variables(target.ca, pooled=target.pooled),
+        **authentication.verification_variables(target.ca, pooled=target.pooled),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
 

@@ -99,8 +99,12 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
         "PGDATABASE": cluster.project.spec.database,
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": settings.options(settings.interactive(superuser=superuser, public=public)),
-        **(authentication.variables(str(ca)) if ca else {"PGSSLMODE": "disable", **authentication.variables(None)}),
+        "PGOPTIONS": settings.options(settings.psql_settings(superuser=superuser, public=public)),
+        **(
+            authentication.verification_variables(str(ca))
+            if ca
+            else {"PGSSLMODE": "disable", **authentication.verification_variables(None)}
+        ),
     }
 
 
@@ -115,6 +119,6 @@ def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
     with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
         for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):
             for user, password in accounts.items():
-                file.write(f"{authentication.line(endpoint, user, password)}\n")
+                file.write(f"{authentication.passfile_line(endpoint, user, password)}\n")
         file.flush()
         yield file.name

@@ -30,11 +30,11 @@ class HaopConfig(AppConfig):
     def ready(self) -> None:
         """Put the kit's router last: it answers for nearly every model, and the project's own routers take priority."""
         from haop.django import checks as kit_checks  # noqa: PLC0415 - needs Django's settings
-        from haop.django.middleware import note_failure  # noqa: PLC0415
+        from haop.django.middleware import record_outage  # noqa: PLC0415
 
         settings.DATABASE_ROUTERS = [*(name for name in settings.DATABASE_ROUTERS if name != _ROUTER), _ROUTER]
         vars(router).pop("routers", None)  # a cached list, if a model was used before
-        got_request_exception.connect(note_failure, dispatch_uid="haop.django")
+        got_request_exception.connect(record_outage, dispatch_uid="haop.django")
         request_started.connect(reset, dispatch_uid="haop.django")
         request_finished.connect(_close_under_asgi, dispatch_uid="haop.django")
         for module, before, after in _TASK_SIGNALS:

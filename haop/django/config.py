@@ -133,7 +133,7 @@ def _from_project(folder: str | Path | None) -> dict[str, Any]:
     except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError, SpecError) as error:
         raise _error(f"{root / _CONFIG}: {error}") from None
     authority = root / ".haop" / "tls" / "ca.crt"
-    verification = dict(authentication.asked(str(authority) if authority.exists() else None))
+    verification = dict(authentication.verification_parameters(str(authority) if authority.exists() else None))
     if pq.version() // 10000 < authentication.REQUIRE_AUTH_SINCE:
         verification.pop("require_auth", None)  # `manage.py check` then warns (haop.W006)
     return {

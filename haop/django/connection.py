@@ -17,12 +17,12 @@ from psycopg.rows import TupleRow
 
 from haop.django.outages import ConnectionDenied, ConnectionLost, WrongRole
 from haop.django.routes import ROUTES, Route, has_wrong_role, host_and_port
-from haop.model.authentication import LONGEST, FirstWord, first_word, request
+from haop.model.authentication import MAX_RESPONSE_BYTES, StartupResponse, parse_startup_response, startup_message
 from haop.model.status import NoAnswer
 
 T = TypeVar("T")
 # If a statement takes longer, check whether its server is alive; repeat the check at this interval.
-PATIENCE_SECONDS = 1.5
+LIVENESS_INTERVAL_SECONDS = 1.5
 _CHECK_SECONDS = 1.0
 _PORT = 5432
 _FAILED_CHECKS = 2  # one may fail because the machine is busy
@@ -38,7 +38,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
     """
 
     route: Route
-    place: tuple[str, str]  # host and port
+    address: tuple[str, str]  # host and port
 
     @classmethod
     def connect(cls, conninfo: str = "", **parameters: Any) -> Self:
@@ -52,10 +52,10 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
 
     @classmethod
     def _open(cls, conninfo: str, parameters: Mapping[str, Any], host: Mapping[str, str]) -> Self:
-        place = (host["host"], host["port"])
+        address = (host["host"], host["port"])
         wanted = {"target_session_attrs": host["target_session_attrs"]}
-        connection = cls._connect_to_host(conninfo, {**for_host(parameters, place), **wanted})
-        connection.route, connection.place = route_of(parameters), place
+        connection = cls._connect_to_host(conninfo, {**for_host(parameters, address), **wanted})
+        connection.route, connection.address = route_of(parameters), address
         return connection
 
     @classmethod
@@ -72,8 +72,8 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
             except psycopg.errors.ConnectionTimeout:
                 raise
             except psycopg.OperationalError as error:
-                answer = None if has_wrong_role(error) else first_answer(parameters)
-                if answer and answer.welcome and session != "any":
+                answer = None if has_wrong_role(error) else probe_startup(parameters)
+                if answer and answer.accepts_clients and session != "any":
                     continue
                 if answer and answer.kind is NoAnswer.DENIED:
                     raise ConnectionDenied(str(error)) from error
@@ -111,7 +111,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
             wanted = next(gen)
             while True:
                 ready = yield wanted
-                if not ready and time.monotonic() - checked > PATIENCE_SECONDS:
+                if not ready and time.monotonic() - checked > LIVENESS_INTERVAL_SECONDS:
                     failed = 0 if is_alive(self.info.hostaddr or self.info.host, self.info.port) else failed + 1
                     if failed == _FAILED_CHECKS:
                         self._abandon()
@@ -121,10 +121,12 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
             return done.value  # type: ignore[no-any-return]
 
     def _abandon(self) -> NoReturn:
-        reason = f"the server does not answer (waited {PATIENCE_SECONDS + _FAILED_CHECKS * _CHECK_SECONDS:g} s)"
+        reason = (
+            f"the server does not answer (waited {LIVENESS_INTERVAL_SECONDS + _FAILED_CHECKS * _CHECK_SECONDS:g} s)"
+        )
         self.pgconn.finish()
-        self.route.mark_hanging(self.route.hosts.index(self.place), reason)
-        raise psycopg.OperationalError(f"{host_and_port(self.place)}: {reason}")
+        self.route.mark_hanging(self.route.hosts.index(self.address), reason)
+        raise psycopg.OperationalError(f"{host_and_port(self.address)}: {reason}")
 
     def is_gone(self) -> bool:
         """Whether the server has closed this connection, unless it is in a transaction. Nothing is sent.
@@ -136,7 +138,7 @@ class ClusterConnection(psycopg.Connection[TupleRow]):
             return True
         if pgconn.transaction_status not in {pq.TransactionStatus.IDLE, pq.TransactionStatus.ACTIVE}:
             return False
-        if self.place in ROUTES.hanging:
+        if self.address in ROUTES.hanging:
             return True
         try:
             for _ in range(2):  # first the server's last message, then the end of the connection
@@ -173,24 +175,24 @@ def route_of(parameters: Mapping[str, Any]) -> Route:
     return ROUTES.get(pairs, wants, parameters.get("dbname"), parameters.get("user"))
 
 
-def for_host(parameters: Mapping[str, Any], place: tuple[str, str]) -> dict[str, Any]:
+def for_host(parameters: Mapping[str, Any], address: tuple[str, str]) -> dict[str, Any]:
     """The parameters for one of the hosts. libpq reads missing ones from its environment or a service file."""
     single = {name: value for name, value in parameters.items() if name not in {"host", "port"}}
     addresses, hosts = str(parameters.get("hostaddr") or "").split(","), route_of(parameters).hosts
-    if len(addresses) > 1 and place in hosts:
-        single["hostaddr"] = addresses[hosts.index(place)]
-    return single | {name: value for name, value in zip(("host", "port"), place, strict=True) if value}
+    if len(addresses) > 1 and address in hosts:
+        single["hostaddr"] = addresses[hosts.index(address)]
+    return single | {name: value for name, value in zip(("host", "port"), address, strict=True) if value}
 
 
-def first_answer(parameters: Mapping[str, Any]) -> FirstWord | None:
+def probe_startup(parameters: Mapping[str, Any]) -> StartupResponse | None:
     """The server's response to a startup message; None if there is none, or if only libpq knows the address."""
     user, host = str(parameters.get("user") or ""), parameters.get("hostaddr") or parameters.get("host")
     if not host:  # libpq reads it from its environment or a service file
         return None
     try:
         with _open_socket(str(host), parameters.get("port")) as sock:
-            sock.sendall(request(user, str(parameters.get("dbname") or user)))
-            return first_word(sock.recv(LONGEST))
+            sock.sendall(startup_message(user, str(parameters.get("dbname") or user)))
+            return parse_startup_response(sock.recv(MAX_RESPONSE_BYTES))
     except OSError:
         return None
 

@@ -191,7 +191,7 @@ def _position_in_cookie(request: HttpRequest) -> str | None:
     return position
 
 
-def note_failure(request: HttpRequest | None = None, **_: Any) -> None:
+def record_outage(request: HttpRequest | None = None, **_: Any) -> None:
     """Receiver of Django's `got_request_exception`: remember an outage in another middleware."""
     error = sys.exc_info()[1]
     client: Scope | None = getattr(request, "haop_scope", None)

@@ -22,7 +22,7 @@ from psycopg.rows import TupleRow, dict_row
 
 from haop.django import conf, reading
 from haop.django.config import DEFAULT, REPLICA
-from haop.django.connection import first_answer, for_host, route_of
+from haop.django.connection import for_host, probe_startup, route_of
 from haop.django.health import PRIMARY, STANDBY, Health, Server
 from haop.django.routes import ROUTES, host_and_port
 from haop.model.status import NoAnswer
@@ -94,9 +94,9 @@ def _check_all(deadline: float) -> Health:
 
 def _check_servers(deadline: float) -> "dict[str, Future[Server]]":
     parameters = {alias: _parameters(alias) for alias in (DEFAULT, REPLICA)}
-    places = dict.fromkeys(place for alias in parameters.values() for place in route_of(alias).hosts)
+    addresses = dict.fromkeys(address for alias in parameters.values() for address in route_of(alias).hosts)
     check = partial(_check_server, parameters[DEFAULT], deadline)
-    return {host_and_port(place): _in_a_thread(partial(check, place)) for place in places}
+    return {host_and_port(address): _in_a_thread(partial(check, address)) for address in addresses}
 
 
 def _check_default() -> Server:
@@ -116,9 +116,9 @@ def _parameters(alias: str) -> dict[str, Any]:
     return parameters
 
 
-def _check_server(parameters: Mapping[str, Any], deadline: float, place: tuple[str, str]) -> Server:
+def _check_server(parameters: Mapping[str, Any], deadline: float, address: tuple[str, str]) -> Server:
     started = time.monotonic()
-    single = {key: value for key, value in for_host(parameters, place).items() if key not in _DJANGO_PARAMETERS}
+    single = {key: value for key, value in for_host(parameters, address).items() if key not in _DJANGO_PARAMETERS}
     single |= {"target_session_attrs": "any", "application_name": "haop-health"}
     try:
         with _BoundedConnection.connect(**single) as connection:
@@ -128,12 +128,12 @@ def _check_server(parameters: Mapping[str, Any], deadline: float, place: tuple[s
             row = connection.cursor(row_factory=dict_row).execute(_STATE).fetchone() or {}
     except psycopg.Error as error:
         reason = (str(error).strip().splitlines() or [type(error).__name__])[0]
-        answer = first_answer(single) if ROUTES.have_used(place) else None
+        answer = probe_startup(single) if ROUTES.have_used(address) else None
         denied = answer is not None and answer.kind is NoAnswer.DENIED
-        return Server(host=host_and_port(place), error=reason, full=denied)
+        return Server(host=host_and_port(address), error=reason, full=denied)
     role = STANDBY if row.pop("standby") else PRIMARY
     latency = round((time.monotonic() - started) * 1000, 1)
-    return Server(host=host_and_port(place), role=role, latency_ms=latency, **row)
+    return Server(host=host_and_port(address), role=role, latency_ms=latency, **row)
 
 
 def _redis_caches() -> list[str]:

@@ -124,13 +124,13 @@ class Route:
                     continue
             self._mark_reachable(index)
 
-    def leads_to(self, place: tuple[str, str]) -> bool:
+    def leads_to(self, address: tuple[str, str]) -> bool:
         """Whether the route is up and its last connection was to that host."""
-        return self.down is None and self.hosts[self._last] == place
+        return self.down is None and self.hosts[self._last] == address
 
-    def connection_lost(self, place: tuple[str, str]) -> None:
+    def connection_lost(self, address: tuple[str, str]) -> None:
         """Record a lost connection to that host: the next attempt starts with another host, if there is one."""
-        if self.hosts[self._last] == place and len(self.hosts) > 1:
+        if self.hosts[self._last] == address and len(self.hosts) > 1:
             self._connection_lost = True
             self._last = (self._last + 1) % len(self.hosts)
 
@@ -254,9 +254,9 @@ class Routes:
         """The route with these hosts, this role and these further keys; created at the first call."""
         return self._routes.setdefault((hosts, wants, *more), Route(hosts, wants))
 
-    def have_used(self, place: tuple[str, str]) -> bool:
+    def have_used(self, address: tuple[str, str]) -> bool:
         """Whether that host has accepted a connection of this process."""
-        return any(place in route.used_hosts for route in self._all())
+        return any(address in route.used_hosts for route in self._all())
 
     def _all(self) -> tuple[Route, ...]:
         return tuple(self._routes.values())
@@ -274,9 +274,9 @@ def has_wrong_role(error: psycopg.OperationalError) -> bool:
     return isinstance(error, WrongRole) or any(part in str(error) for part in _WRONG_ROLE)
 
 
-def host_and_port(place: tuple[str, str]) -> str:
+def host_and_port(address: tuple[str, str]) -> str:
     """HOST:PORT for messages, with libpq's defaults."""
-    host, port = place
+    host, port = address
     return f"{host or 'localhost'}:{port or '5432'}"
 
 

@@ -29,7 +29,7 @@ class Scope:
     asks_replica: bool = False
     failure: BaseException | None = None  # an outage that another middleware has turned into an error page
 
-    def writes(self) -> None:
+    def record_write(self) -> None:
         """Record a statement that may change data."""
         self.wrote = self.position_unknown = True
 

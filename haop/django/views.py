@@ -72,7 +72,7 @@ def _route(alias: str) -> dict[str, Any]:
     wrapper: Any = connections[alias]
     route = wrapper.route
     return {
-        "connected_to": host_and_port(wrapper.connection.place) if wrapper.connection is not None else None,
+        "connected_to": host_and_port(wrapper.connection.address) if wrapper.connection is not None else None,
         "down_for_seconds": round(time.monotonic() - route.down.since, 3) if route.down else None,
         "shunned": [host_and_port(route.hosts[index]) for index in sorted(route.unreachable)],
     }

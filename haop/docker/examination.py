@@ -9,7 +9,7 @@ from haop.docker import kernel
 from haop.docker.containers import Containers
 from haop.docker.engine import run_inside, translated
 from haop.errors import HaopError
-from haop.model.diagnosis import ContainerSeen, MountSeen, OutlookSeen, PlaceSeen
+from haop.model.diagnosis import ContainerFacts, DiskFacts, HostFacts, MountFacts
 from haop.system.files import shipped
 
 # The data directory: file system, free kB, mode, owner.
@@ -18,14 +18,14 @@ _DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'
 
 def container(
     containers: Containers, service: str, *, passwords: Collection[str], wanted_hash: str | None
-) -> ContainerSeen | None:
+) -> ContainerFacts | None:
     """The state of a service's container; None if it does not exist."""
     found = containers.inspect(service)
     if found is None:
         return None
     config, host = found["Config"], found["HostConfig"]
     environment = dict(entry.partition("=")[::2] for entry in config["Env"] or ())
-    return ContainerSeen(
+    return ContainerFacts(
         running=bool(found["State"]["Running"] and not found["State"]["Paused"]),
         restart=str(host["RestartPolicy"]["Name"] or "no"),
         fence=_fence(containers, service, environment),
@@ -41,7 +41,7 @@ def container(
     )
 
 
-def place(containers: Containers, service: str) -> PlaceSeen:
+def place(containers: Containers, service: str) -> DiskFacts:
     """The data directory of a running node, as seen in its container.
 
     Raises:
@@ -55,12 +55,12 @@ def place(containers: Containers, service: str) -> PlaceSeen:
     except (IndexError, ValueError):
         output = f"{' '.join(fields)} {done.err}".strip()
         raise HaopError(f"cannot read the data directory of {service}: {output}") from None
-    return PlaceSeen(
+    return DiskFacts(
         filesystem=disk, free_bytes=free * 1024, size_bytes=size * 1024, mode=mode, owned=owner == "postgres"
     )
 
 
-def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str, int]]) -> OutlookSeen:
+def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str, int]]) -> HostFacts:
     """Probe the network, packages and watchdog from inside a running node's container.
 
     Args:
@@ -80,8 +80,8 @@ def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str
         raise HaopError(f"cannot examine the network from {service}: {reason}")
     seen = json.loads(done.out)
     reached: Mapping[str, float | str] = seen["reached"]
-    return OutlookSeen(
-        trips={name: trip for name, trip in reached.items() if isinstance(trip, float)},
+    return HostFacts(
+        round_trips={name: trip for name, trip in reached.items() if isinstance(trip, float)},
         closed={name: why for name, why in reached.items() if isinstance(why, str)},
         packages=seen["packages"],
         watchdog=seen["watchdog"],
@@ -105,9 +105,9 @@ def _fence(containers: Containers, service: str, environment: Mapping[str, str])
     return (containers.files.read(service, marker) or b"").decode(errors="replace").strip()
 
 
-def _mount(mount: Mapping[str, Any]) -> MountSeen:
+def _mount(mount: Mapping[str, Any]) -> MountFacts:
     source = mount.get("Name") or mount.get("Source") or ""
-    return MountSeen(kind=str(mount["Type"]), source=str(source), target=str(mount["Destination"]))
+    return MountFacts(kind=str(mount["Type"]), source=str(source), target=str(mount["Destination"]))
 
 
 def _published(bindings: Mapping[str, Any]) -> set[str]:

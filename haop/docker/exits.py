@@ -99,7 +99,7 @@ class _Observer:
         elif action == "oom":
             self._oom.add(name)
             if name in self._ends:  # Docker may send this event after the exit
-                self.news.put(Exit(name, self._ends[name], Problem.OUT_OF_MEMORY, told=True))
+                self.news.put(Exit(name, self._ends[name], Problem.OUT_OF_MEMORY, already_reported=True))
         elif action == "destroy":
             self._tell(name, "the container was removed")
         else:

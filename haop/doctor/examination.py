@@ -16,7 +16,7 @@ from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
 from haop.errors import HaopError
-from haop.model.diagnosis import Check, Diagnosis, Gap, Group, Outcome
+from haop.model.diagnosis import Check, CheckOutcome, Diagnosis, Gap, Group
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.project import Project
@@ -45,7 +45,7 @@ class Examination:
     def count(self, severity: Severity) -> int:
         return sum(finding.severity is severity for finding in self.findings)
 
-    def ended(self, outcome: Outcome) -> tuple[Diagnosis, ...]:
+    def ended(self, outcome: CheckOutcome) -> tuple[Diagnosis, ...]:
         return tuple(diagnosis for diagnosis in self.diagnoses if diagnosis.outcome is outcome)
 
 

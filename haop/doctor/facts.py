@@ -7,7 +7,7 @@ from typing import Any
 
 from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import ContainerSeen, Gap, MachineSeen, OutlookSeen, PlaceSeen, ServerSeen, VoterSeen
+from haop.model.diagnosis import ContainerFacts, DiskFacts, EtcdMemberFacts, Gap, HostFacts, MachineFacts, ServerFacts
 from haop.model.finding import Finding
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
@@ -55,15 +55,15 @@ class Facts:
     spec: ClusterSpec
     project: ProjectFacts
     secrets: Secrets | Gap
-    machine: MachineSeen
+    machine: MachineFacts
     assessment: Assessment | Gap
-    servers: Mapping[str, ServerSeen | Gap]  # each node
-    disks: Mapping[str, PlaceSeen | Gap]  # each node
-    containers: Mapping[str, ContainerSeen | Gap]  # each service, on Compose
+    servers: Mapping[str, ServerFacts | Gap]  # each node
+    disks: Mapping[str, DiskFacts | Gap]  # each node
+    containers: Mapping[str, ContainerFacts | Gap]  # each service, on Compose
     stale_primaries: Mapping[str, bool | Gap]  # each stopped node: whether its data are a primary's
-    etcd_members: Mapping[str, VoterSeen | Gap] = field(default_factory=dict)  # each host with a member of etcd
+    etcd_members: Mapping[str, EtcdMemberFacts | Gap] = field(default_factory=dict)  # each host with a member of etcd
     patroni: Mapping[str, Any] | Gap = field(default_factory=dict)  # Patroni's settings in etcd
-    node_probes: Mapping[str, OutlookSeen | Gap] = field(default_factory=dict)  # each node, over several hosts
+    node_probes: Mapping[str, HostFacts | Gap] = field(default_factory=dict)  # each node, over several hosts
     firewall: tuple[Rules, ...] = ()  # the nftables rules that the hosts need
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: its expiry
     pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler
@@ -80,9 +80,9 @@ class Facts:
         return self.status.primary if self.status else None
 
     @property
-    def reachable_servers(self) -> Mapping[str, ServerSeen]:
+    def reachable_servers(self) -> Mapping[str, ServerFacts]:
         """The servers that answered."""
-        return {name: server for name, server in self.servers.items() if isinstance(server, ServerSeen)}
+        return {name: server for name, server in self.servers.items() if isinstance(server, ServerFacts)}
 
     @property
     def server_gaps(self) -> Iterator[Gap]:

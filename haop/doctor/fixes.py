@@ -10,7 +10,7 @@ from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import owner_only
 from haop.doctor.facts import Facts
 from haop.etcd import client
-from haop.model.diagnosis import ContainerSeen, Gap
+from haop.model.diagnosis import ContainerFacts, Gap
 from haop.operations import render
 from haop.postgres import replication
 from haop.postgres.connection import connected
@@ -110,7 +110,7 @@ def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:
 
 def _cluster(project: Project, facts: Facts) -> Iterator[Fix]:
     for name, container in facts.containers.items():
-        if isinstance(container, ContainerSeen) and is_fenced_but_restartable(container):
+        if isinstance(container, ContainerFacts) and is_fenced_but_restartable(container):
             yield Fix(
                 "fenced-restarts", f"set restart policy of {name} to no", _disable_restart(project, name), node=name
             )

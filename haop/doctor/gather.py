@@ -14,7 +14,7 @@ from haop.doctor import gather_hosts, gather_project
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError, Refused
-from haop.model.diagnosis import ContainerSeen, Gap, MachineSeen, PlaceSeen, ServerSeen
+from haop.model.diagnosis import ContainerFacts, DiskFacts, Gap, MachineFacts, ServerFacts
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable
@@ -27,8 +27,8 @@ from haop.runtimes.local import preflight
 
 T = TypeVar("T")
 
-DiskResults: TypeAlias = dict[str, PlaceSeen | Gap]
-ContainerResults: TypeAlias = Mapping[str, ContainerSeen | Gap]
+DiskResults: TypeAlias = dict[str, DiskFacts | Gap]
+ContainerResults: TypeAlias = Mapping[str, ContainerFacts | Gap]
 
 
 def gather(project: Project) -> Facts:
@@ -38,7 +38,7 @@ def gather(project: Project) -> Facts:
     nodes = [node.name for node in project.spec.nodes]
     if isinstance(cluster, Gap) or isinstance(assessment, Gap):
         reason = assessment if isinstance(assessment, Gap) else Gap("")
-        servers: Mapping[str, ServerSeen | Gap] = dict.fromkeys(nodes, reason)
+        servers: Mapping[str, ServerFacts | Gap] = dict.fromkeys(nodes, reason)
         stale: Mapping[str, bool | Gap] = dict.fromkeys(nodes, reason)
     else:
         servers = _in_parallel(assessment.status.nodes, partial(_server, cluster))
@@ -66,7 +66,7 @@ def gather(project: Project) -> Facts:
     )
 
 
-def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerSeen | Gap]) -> Mapping[str, T | Gap]:
+def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerFacts | Gap]) -> Mapping[str, T | Gap]:
     """`found`, with the gaps of each unreachable node replaced by its server's gap, so that one reason is reported."""
     down = {name: server for name, server in servers.items() if isinstance(server, Gap)}
     return {name: down.get(name, it) if isinstance(it, Gap) else it for name, it in found.items()}
@@ -89,7 +89,7 @@ def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]
         return dict(zip([node.name for node in nodes], pool.map(fetch, nodes), strict=True))
 
 
-def _server(cluster: Cluster, node: NodeStatus) -> ServerSeen | Gap:
+def _server(cluster: Cluster, node: NodeStatus) -> ServerFacts | Gap:
     if isinstance(node, Unreachable):
         return Gap(f"{node.name}: {node.reason}")
     server = _attempt(lambda: examine.server(node.endpoint, cluster.accounts.admin, cluster.project.spec.database))
@@ -122,7 +122,7 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
     return None
 
 
-def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
+def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineFacts:
     """Examine the machine that the servers run on; with containers, the Docker host."""
     memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
     if project.spec.hosts:
@@ -133,7 +133,7 @@ def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineSeen:
             memory, engine = _docker_machine(project, cluster) or (memory, None)
     else:
         problems = tuple(_missing_programs(project))
-    return MachineSeen(system=sys.platform, memory_bytes=memory, problems=problems, engine=engine)
+    return MachineFacts(system=sys.platform, memory_bytes=memory, problems=problems, engine=engine)
 
 
 def _problems(*checks: Callable[[], None]) -> Iterator[tuple[str, str]]:
@@ -200,7 +200,7 @@ def _is_examinable(cluster: Cluster, node: str) -> bool:
     return cluster.project.spec.runtime != "compose" or cluster.runtime.containers(node).inspect(node) is not None
 
 
-def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerSeen | Gap:
+def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerFacts | Gap:
     from haop.docker import examination  # noqa: PLC0415 - see above
 
     try:
@@ -215,7 +215,7 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
     return container or Gap(f"{service} has no container")
 
 
-def _disk(cluster: Cluster, node: str, container: ContainerSeen | Gap) -> PlaceSeen | Gap:
+def _disk(cluster: Cluster, node: str, container: ContainerFacts | Gap) -> DiskFacts | Gap:
     if isinstance(container, Gap):
         return container
     if not container.running:

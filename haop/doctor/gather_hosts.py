@@ -10,11 +10,11 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.etcd import client, https
-from haop.model.admission import HOST, Admitted
+from haop.model.admission import HOST_PREFIX, Admitted
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.hosts import HostSpec, is_address, ports_on
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import Gap, OutlookSeen, VoterSeen
+from haop.model.diagnosis import EtcdMemberFacts, Gap, HostFacts
 from haop.model.service import Endpoint, State
 from haop.runtimes.hosts import ssh as reach
 from haop.runtimes.hosts.runtime import HostsRuntime
@@ -31,14 +31,14 @@ class Rules:
     script: str
 
 
-def etcd_members(cluster: Cluster | Gap) -> Mapping[str, VoterSeen | Gap]:
+def etcd_members(cluster: Cluster | Gap) -> Mapping[str, EtcdMemberFacts | Gap]:
     """Each member of etcd, by its host; none without etcd."""
     if isinstance(cluster, Gap):
         return {"": cluster}
     if not (hosts_spec := cluster.project.spec.hosts):
         return {}
 
-    def examine_member(name: str) -> VoterSeen | Gap:
+    def examine_member(name: str) -> EtcdMemberFacts | Gap:
         try:
             return client.examine(Endpoint(hosts_spec.host(name).address, hosts_spec.etcd_port), cluster.project.tls)
         except HaopError as problem:
@@ -78,11 +78,11 @@ def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
         admitted = cluster.runtime.admitted()
     except HaopError:
         return ()
-    known = all(is_address(host.address) or f"{HOST}{host.address}" in admitted for host in spec.hosts.machines)
+    known = all(is_address(host.address) or f"{HOST_PREFIX}{host.address}" in admitted for host in spec.hosts.machines)
     return nftables_rules(spec, admitted, ssh) if known else ()
 
 
-def node_probes(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
+def node_probes(cluster: Cluster | Gap) -> Mapping[str, HostFacts | Gap]:
     """Per node, from its container: the reachability of the other hosts' running services, and its image."""
     if isinstance(cluster, Gap):
         return {"": cluster}
@@ -92,7 +92,7 @@ def node_probes(cluster: Cluster | Gap) -> Mapping[str, OutlookSeen | Gap]:
 
     spec, runtime = cluster.project.spec, cluster.runtime
 
-    def probe(node: str) -> OutlookSeen | Gap:
+    def probe(node: str) -> HostFacts | Gap:
         try:
             others = {
                 f"{name}:{port}": (host.address, port)

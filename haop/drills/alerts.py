@@ -12,7 +12,7 @@ from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.measure import Result
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, NoPrimary, Refused
-from haop.model.config.sections import ADDRESSES, max_connections
+from haop.model.config.sections import NOTIFY_URLS, max_connections
 from haop.model.config.spec import Durability
 from haop.model.config.table import nearest
 from haop.monitoring import prometheus
@@ -287,10 +287,10 @@ def _measure(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> A
         if not notification:
             return _diagnose_no_notification(cluster, alert_drill)
     ended, reason = SYSTEM_CLOCK.now(), None
-    if len(notification.receivers) != len(cluster.secrets.values.get(ADDRESSES, "").split()):
-        reason = f"{Monitoring.name} does not have the {ADDRESSES} of .env yet: haop up"
+    if len(notification.receivers) != len(cluster.secrets.values.get(NOTIFY_URLS, "").split()):
+        reason = f"{Monitoring.name} does not have the {NOTIFY_URLS} of .env yet: haop up"
     elif missed := [receiver for receiver, received in notification.receivers.items() if not received]:
-        reason = f"{', '.join(missed)} did not accept the message: check {ADDRESSES} in .env, then haop up"
+        reason = f"{', '.join(missed)} did not accept the message: check {NOTIFY_URLS} in .env, then haop up"
     result = AlertResult(
         alert=name,
         word=Result.MISSED if reason else Result.PASSED,

@@ -11,7 +11,7 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.report import Expected, Report
 from haop.engines.base import SETTLED_SECONDS
 from haop.errors import NoPrimary, Refused
-from haop.model.config.hosts import PACES, Pace
+from haop.model.config.hosts import PACES, PatroniTimeouts
 from haop.model.service import Endpoint
 from haop.model.text import elapsed_seconds, one_line, shortened
 from haop.postgres.connection import Login, connected, query
@@ -146,7 +146,7 @@ def _detection_time(project: Project, drill: Drill) -> tuple[float, float, float
     return _DETECT_HANG
 
 
-def _election_time(pace: Pace) -> tuple[float, float, float]:
+def _election_time(pace: PatroniTimeouts) -> tuple[float, float, float]:
     """Patroni's failover time: the leader key expires `ttl` after its last renewal, and a standby must notice."""
     return float(pace.ttl - pace.loop_wait), float(pace.ttl), float(pace.ttl + pace.loop_wait)
 

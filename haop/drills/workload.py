@@ -81,7 +81,7 @@ def _address(cluster: Cluster, name: str) -> Endpoint | None:
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.endpoint or name not in spec.sidecars:
         return None
-    addresses = [Endpoint(spec.endpoint.reached_at, port)] if (port := spec.sidecars[name].port) else []
+    addresses = [Endpoint(spec.endpoint.client_address, port)] if (port := spec.sidecars[name].port) else []
     if container := runtime.address(name):
         addresses.append(Endpoint(container, INNER_PORT))
     return next(filter(_is_reachable, addresses), None)

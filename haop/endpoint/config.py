@@ -17,7 +17,7 @@ from haop.model.config.endpoint import (
     WAIT_SECONDS,
     ProxySpec,
 )
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Endpoint, Service
@@ -62,23 +62,23 @@ class PrimaryEndpoint(Sidecar):
     def guest_of(self) -> str | None:
         return self.settings.service
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The service logs in to the nodes as the monitoring role."""
         nodes = (
             # Qualified with the network's name: an adopted application's network may have its own db1.
-            f"{name} {f'{name}.{around.cluster}' if around.apart else node_address.host} {node_address.port}\n"
-            for name, node_address in zip(around.nodes, around.places, strict=True)
+            f"{name} {f'{name}.{context.cluster}' if context.own_network else node_address.host} {node_address.port}\n"
+            for name, node_address in zip(context.nodes, context.endpoints, strict=True)
         )
-        secrets = {"nodes": "".join(nodes), "password": f"{around.secrets['MONITOR_PASSWORD']}\n"}
-        secrets |= {"ca.crt": around.authority} if around.authority else {}
-        secrets |= {"passfile": _passfile(around)} if self.guest_of else {}
+        secrets = {"nodes": "".join(nodes), "password": f"{context.secrets['MONITOR_PASSWORD']}\n"}
+        secrets |= {"ca.crt": context.authority} if context.authority else {}
+        secrets |= {"passfile": _passfile(context)} if self.guest_of else {}
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
             name=self.name,
-            image=built("haop-endpoint", dockerfile, base=around.image),
+            image=built("haop-endpoint", dockerfile, base=context.image),
             build="./endpoint",
-            arguments={"BASE": around.image},
+            arguments={"BASE": context.image},
             files={"endpoint/Dockerfile": dockerfile},
             script=self.templates[0],
             user=_USER,
@@ -94,12 +94,12 @@ class PrimaryEndpoint(Sidecar):
                 "HAOP_SECRETS": "/run/secrets",
                 "HAOP_BINDIR": "",
                 "HAOP_LEADS_TO": self.leads_to,
-                "HAOP_BIND": EVERY_ADDRESS if around.apart else " ".join(dict.fromkeys(bind_addresses)),
-                "HAOP_PORT": str(INNER_PORT if around.apart else self.port),
+                "HAOP_BIND": EVERY_ADDRESS if context.own_network else " ".join(dict.fromkeys(bind_addresses)),
+                "HAOP_PORT": str(INNER_PORT if context.own_network else self.port),
                 "HAOP_ALLOW": " ".join(self.settings.allow),
-                "HAOP_CONNECTIONS": str(_QUEUED_CONNECTIONS * (2 + around.max_connections // _QUEUED_CONNECTIONS)),
+                "HAOP_CONNECTIONS": str(_QUEUED_CONNECTIONS * (2 + context.max_connections // _QUEUED_CONNECTIONS)),
                 "HAOP_WAIT": str(WAIT_SECONDS),
-                "HAOP_MONITOR_USER": around.secrets["MONITOR_USER"],
+                "HAOP_MONITOR_USER": context.secrets["MONITOR_USER"],
                 # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("endpoint", *sources("endpoint/endpoint.sh.j2", "endpoint/follow.lua.j2")),
             },
@@ -147,7 +147,7 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
     if network and spec.deployment.has_service_network:
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
-        return Endpoint(endpoint.reached_at, port)
+        return Endpoint(endpoint.client_address, port)
     hint = f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up"
     if endpoint.service and not read:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
@@ -155,11 +155,11 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
     raise Refused(f"the endpoint has no port{' for reads' if read else ''} on this machine", hint=hint + other)
 
 
-def _passfile(around: Surroundings) -> str:
+def _passfile(context: SidecarContext) -> str:
     """A password file for psql, which needed no password in the adopted container."""
-    accounts = {"postgres": around.secrets["POSTGRES_PASSWORD"], around.owner: around.secrets["DATABASE_PASSWORD"]}
+    accounts = {"postgres": context.secrets["POSTGRES_PASSWORD"], context.owner: context.secrets["DATABASE_PASSWORD"]}
     lines = (
-        authentication.line_of_host(host, user, password)
+        authentication.passfile_host_line(host, user, password)
         for host in ("localhost", LOOPBACK)
         for user, password in accounts.items()
     )

@@ -41,7 +41,7 @@ class Nodes:
         """The address at which peers reach each node, and the source cluster of a `haop move`."""
         source = moved.source(self.project)
         own = {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}
-        return {**own, moved.ELSEWHERE: source} if source else own
+        return {**own, moved.SOURCE_NODE: source} if source else own
 
     def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
         """Query all nodes at once, except `silent` ones, which are known not to answer."""
@@ -53,7 +53,7 @@ class Nodes:
 
     def _query_server(self, name: str) -> Server:
         with self.connected(name) as session:
-            return observe.ask(session)
+            return observe.server_state(session)
 
     def role_on_disk(self, name: str) -> Role | None:
         """The role in which a node would start with its data; None if it has no data, or the role is unknown here."""

@@ -29,7 +29,7 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
         },
         adopted=bool(spec.adopted),
     )
-    if freed := roles.free(connection, secrets.replication_user, nodes.accounts.own_roles):
+    if freed := roles.remove_login_limits(connection, secrets.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 
 

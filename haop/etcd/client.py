@@ -15,7 +15,7 @@ from typing import Any
 from haop.errors import ConnectionFailed
 from haop.etcd import https
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import VoterSeen
+from haop.model.diagnosis import EtcdMemberFacts
 from haop.model.service import Endpoint
 
 _SILENT: set[Endpoint] = set()  # members that did not answer their last request
@@ -178,7 +178,7 @@ def raft_index(member: Endpoint, tls: Path) -> int:
         return -1
 
 
-def examine(member: Endpoint, tls: Path) -> VoterSeen:
+def examine(member: Endpoint, tls: Path) -> EtcdMemberFacts:
     """A member's version, and its mean WAL fsync time since it started.
 
     Raises:
@@ -186,7 +186,7 @@ def examine(member: Endpoint, tls: Path) -> VoterSeen:
     """
     metrics = str(https.request(member, tls, "/metrics").body)
     version = https.request(member, tls, "/version").body
-    return VoterSeen(version=str(version["etcdserver"]), fsync_seconds=_mean(metrics, _FSYNC))
+    return EtcdMemberFacts(version=str(version["etcdserver"]), fsync_seconds=_mean(metrics, _FSYNC))
 
 
 def reclaim_space(endpoints: Sequence[Endpoint], tls: Path) -> None:

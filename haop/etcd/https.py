@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from haop.errors import ConnectionFailed
-from haop.model.config.hosts import REST_AFTER
+from haop.model.config.hosts import REST_PORT_OFFSET
 from haop.model.config.spec import NodeSpec
 from haop.model.service import Endpoint
 
@@ -18,7 +18,7 @@ SECONDS = 3.0
 
 def port_of(node: NodeSpec) -> int:
     """The port of Patroni's REST API."""
-    return node.port + REST_AFTER
+    return node.port + REST_PORT_OFFSET
 
 
 class Response(NamedTuple):

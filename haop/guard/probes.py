@@ -25,7 +25,15 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.model.status import NoAnswer
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, ended, failed, opened, query
+from haop.postgres.connection import (
+    BoundedConnection,
+    Login,
+    Unanswered,
+    classify_sqlstate,
+    opened,
+    query,
+    statement_failure,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -99,7 +107,7 @@ class Probes:
         while not self._until.is_set():
             try:
                 for event in self._cluster.runtime.exits(names, self._until):
-                    if event.told:
+                    if event.already_reported:
                         self._reasons[event.service, event.at] = event.how
                     else:
                         self._publish(event)
@@ -315,7 +323,7 @@ class ProbeConnection:
             return _probe_result(next((each for each in answers if each.status != pq.ExecStatus.COMMAND_OK), None))
         except psycopg.Error as error:
             self.close()
-            raise failed(error) from error
+            raise statement_failure(error) from error
         except Unanswered:
             self.close()
             raise
@@ -331,7 +339,7 @@ def try_connect(endpoint: Endpoint, login: Login) -> None:
         try:
             connection.execute("SELECT 1")
         except psycopg.Error as error:
-            raise failed(error) from error
+            raise statement_failure(error) from error
 
 
 def _arrived(connection: pq.abc.PGconn, seconds: float) -> bool:
@@ -350,7 +358,7 @@ def _probe_result(found: pq.abc.PGresult | None) -> ProbeResult:
         state = found.error_field(pq.DiagnosticField.SQLSTATE) if found else None
         message = found.error_message.decode(errors="replace").strip() if found else "no error message"
         code = state.decode() if state else None
-        raise Unanswered(ended(code), message, code)
+        raise Unanswered(classify_sqlstate(code), message, code)
     return _parse_row(*((found.get_value(0, column) or b"").decode(errors="replace") for column in range(5)))
 
 

@@ -25,19 +25,19 @@ _STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in rec
 # pg_hba.conf has no line for this client; it may have one with TLS. Only a server that accepts connections says so.
 _NO_HBA_ENTRY = "28000"
 # The maximum size of the response to a startup message, in bytes.
-LONGEST = 2**14
+MAX_RESPONSE_BYTES = 2**14
 
 
-def asked(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
+def verification_parameters(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
     """The libpq parameters that authenticate the server; SCRAM proves that it knows the password without sending it.
 
     Args:
         ca: the certificate file of the servers' authority; None if they have no TLS.
         pooled: whether the server is PgBouncer, which has no channel binding: only its certificate authenticates it.
 
-    >>> dict(asked("/ca.crt"))
+    >>> dict(verification_parameters("/ca.crt"))
     {'sslmode': 'verify-full', 'sslrootcert': '/ca.crt', 'channel_binding': 'require'}
-    >>> dict(asked(None))
+    >>> dict(verification_parameters(None))
     {'require_auth': 'scram-sha-256'}
     """
     if ca:
@@ -45,25 +45,28 @@ def asked(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
     return {"require_auth": "scram-sha-256"}
 
 
-def variables(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
+def verification_variables(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
     """The parameters that authenticate the server as environment variables, which an older libpq ignores.
 
-    >>> dict(variables(None))
+    >>> dict(verification_variables(None))
     {'PGREQUIREAUTH': 'scram-sha-256'}
     """
-    return {f"PG{name.replace('_', '').upper()}": value for name, value in asked(ca, pooled=pooled).items()}
+    return {
+        f"PG{name.replace('_', '').upper()}": value
+        for name, value in verification_parameters(ca, pooled=pooled).items()
+    }
 
 
-def line(place: Endpoint, user: str, password: str) -> str:
+def passfile_line(endpoint: Endpoint, user: str, password: str) -> str:
     r"""A passfile line for one role, one server and all databases. No wildcard host: no other server gets the password.
 
-    >>> print(line(Endpoint("db1", 5432), "shop", "a:b\\c"))
+    >>> print(passfile_line(Endpoint("db1", 5432), "shop", "a:b\\c"))
     db1:5432:*:shop:a\:b\\c
     """
-    return f"{place.host}:{place.port}:*:{_escaped(user)}:{_escaped(password)}"
+    return f"{endpoint.host}:{endpoint.port}:*:{_escaped(user)}:{_escaped(password)}"
 
 
-def line_of_host(host: str, user: str, password: str) -> str:
+def passfile_host_line(host: str, user: str, password: str) -> str:
     """A passfile line for every port of a host."""
     return f"{host}:*:*:{_escaped(user)}:{_escaped(password)}"
 
@@ -78,16 +81,17 @@ def derived_password(superuser: str, role: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class FirstWord:
+class StartupResponse:
     """The response of a running server to a startup message."""
 
     code: str | None  # SQLSTATE; None: it asks the client to authenticate
 
     @property
-    def welcome(self) -> bool:
+    def accepts_clients(self) -> bool:
         r"""Whether the server may accept a client.
 
-        >>> first_word(b"E\0\0\0\x22SFATAL\0C28000\0Mno pg_hba.conf entry, no encryption\0\0").welcome
+        >>> refusal = b"E\0\0\0\x22SFATAL\0C28000\0Mno pg_hba.conf entry, no encryption\0\0"
+        >>> parse_startup_response(refusal).accepts_clients
         True
         """
         return self.code in {None, _NO_HBA_ENTRY}
@@ -98,24 +102,24 @@ class FirstWord:
         return NoAnswer.STARTING if self.code == _STARTING else NoAnswer.DENIED
 
 
-def request(user: str, database: str) -> bytes:
+def startup_message(user: str, database: str) -> bytes:
     """The startup message of that user; it contains no secret."""
     parameters = b"".join(part.encode() + b"\0" for part in ("user", user, "database", database)) + b"\0"
     return struct.pack("!ii", len(parameters) + 8, _PROTOCOL) + parameters
 
 
-def first_word(answer: bytes) -> FirstWord | None:
+def parse_startup_response(answer: bytes) -> StartupResponse | None:
     r"""Parse the response to a startup message; None if it is not PostgreSQL's protocol.
 
-    >>> first_word(b"R\0\0\0\x08\0\0\0\x0a")
-    FirstWord(code=None)
-    >>> first_word(b"E\0\0\0\x22SERROR\0C53300\0Mlo siento\0\0").kind
+    >>> parse_startup_response(b"R\0\0\0\x08\0\0\0\x0a")
+    StartupResponse(code=None)
+    >>> parse_startup_response(b"E\0\0\0\x22SERROR\0C53300\0Mlo siento\0\0").kind
     <NoAnswer.DENIED: 'the server is running, but refuses the connection'>
     """
     if answer[:1] == b"R":
-        return FirstWord(None)
+        return StartupResponse(None)
     if answer[:1] != b"E":
         return None
     fields = answer[5:].split(b"\0")
     code = next((field[1:].decode(errors="replace") for field in fields if field[:1] == b"C"), "XX000")
-    return FirstWord(code)
+    return StartupResponse(code)

@@ -22,7 +22,7 @@ class Group(StrEnum):
     CONTAINERS = "containers"
 
 
-class Outcome(StrEnum):
+class CheckOutcome(StrEnum):
     """The result of a check. A check with findings may still have nodes that it could not examine."""
 
     FOUND = "found"
@@ -62,11 +62,11 @@ class Diagnosis:
     gaps: tuple[str, ...] = ()
 
     @property
-    def outcome(self) -> Outcome:
+    def outcome(self) -> CheckOutcome:
         """A check with a gap and no finding is "not examined", never "passed"."""
         if self.findings:
-            return Outcome.FOUND
-        return Outcome.NOT_EXAMINED if self.gaps else Outcome.PASSED
+            return CheckOutcome.FOUND
+        return CheckOutcome.NOT_EXAMINED if self.gaps else CheckOutcome.PASSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,7 +133,7 @@ def info(message: str, *, node: str | None = None, hint: str) -> Symptom:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rule:
+class HbaRule:
     """A line of `pg_hba.conf`, from `pg_hba_file_rules`."""
 
     line: int
@@ -151,10 +151,10 @@ class Rule:
         return not self.error and self.method not in strong
 
 
-def judge_rules(rules: Sequence[Rule]) -> tuple[str, ...]:
+def hba_problems(rules: Sequence[HbaRule]) -> tuple[str, ...]:
     """The lines that are weak, or that the server cannot read.
 
-    >>> judge_rules([Rule(line=3, kind="host", databases=("all",), address="10.0.0.0", method="trust", error=None,
+    >>> hba_problems([HbaRule(line=3, kind="host", databases=("all",), address="10.0.0.0", method="trust", error=None,
     ...                   text="host all all 10.0.0.0 255.0.0.0")])
     ('line 3: host all all 10.0.0.0 255.0.0.0 trust',)
     """
@@ -164,19 +164,18 @@ def judge_rules(rules: Sequence[Rule]) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ServerSeen:
+class ServerFacts:
     """A server's state, beyond the facts of `haop status`."""
 
     in_recovery: bool
     settings: Mapping[str, str]  # as pg_settings has them, sizes in bytes
     pending: tuple[Pending, ...] = ()  # take effect after a restart
     overridden: tuple[str, ...] = ()  # set by ALTER SYSTEM, not by haop
-    rules: tuple[Rule, ...] = ()
+    rules: tuple[HbaRule, ...] = ()
     verifiers: Mapping[str, str] = field(default_factory=dict, repr=False)  # role to its password in pg_authid
     databases: Mapping[str, str] = field(default_factory=dict)  # name to owner
-    powers: Mapping[str, str] = field(
-        default_factory=dict
-    )  # role to the privilege that gives it access to the server's files
+    # Role to the privilege that gives it access to the files of the server.
+    privileges: Mapping[str, str] = field(default_factory=dict)
     search_path: str | None = None  # set on the application's database
     definers: tuple[str, ...] = ()  # SECURITY DEFINER functions of a superuser without a search_path
     closed: str | None = None  # why the application's database could not be examined
@@ -190,7 +189,7 @@ class ServerSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PlaceSeen:
+class DiskFacts:
     """The data directory of a node, and its disk."""
 
     filesystem: str  # the same for nodes that share a disk
@@ -201,7 +200,7 @@ class PlaceSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MountSeen:
+class MountFacts:
     """A mount of a container."""
 
     kind: str  # volume, bind, tmpfs
@@ -210,7 +209,7 @@ class MountSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ContainerSeen:
+class ContainerFacts:
     """A container's state, from `docker inspect`."""
 
     running: bool  # and not paused
@@ -219,7 +218,7 @@ class ContainerSeen:
     stop_signal: str
     stop_seconds: int
     health: tuple[str, ...]  # the command of its health check
-    mounts: tuple[MountSeen, ...]
+    mounts: tuple[MountFacts, ...]
     published: tuple[str, ...]  # "0.0.0.0:5432"
     leaking: tuple[str, ...]  # environment variables that hold a password of `.env`
     outdated: bool | None  # created from another stack/compose.yaml; None: unknown
@@ -228,7 +227,7 @@ class ContainerSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class VoterSeen:
+class EtcdMemberFacts:
     """The version and disk latency of an etcd member."""
 
     version: str
@@ -236,17 +235,17 @@ class VoterSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OutlookSeen:
+class HostFacts:
     """Connectivity, packages and watchdog, probed from a node's container in a multi-host cluster."""
 
-    trips: Mapping[str, float]  # round-trip seconds, by service and port on other hosts ("db2:5432")
+    round_trips: Mapping[str, float]  # round-trip seconds, by service and port on other hosts ("db2:5432")
     closed: Mapping[str, str]  # the connection error, by unreachable service and port
     packages: Mapping[str, str]  # the packages in its image, with their versions
     watchdog: str = "missing"  # or read-only, other (no watchdog), idle, armed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MachineSeen:
+class MachineFacts:
     """This machine, and the programs that haop needs."""
 
     system: str  # "linux", "darwin"

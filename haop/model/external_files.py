@@ -7,7 +7,7 @@ from haop.errors import Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.server import Place
+from haop.model.server import AbsolutePath
 from haop.model.status import ClusterStatus, Reachable
 
 _MOVE = "move its tables: ALTER TABLE ... SET TABLESPACE pg_default; then DROP TABLESPACE {}"
@@ -21,29 +21,29 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
     """Tablespaces and path settings of one node."""
-    own = own_place(spec, node.server.data_directory)
-    for place in node.server.places:
+    own = _own_folder(spec, node.server.data_directory)
+    for entry in node.server.absolute_paths:
         if any(
-            PurePosixPath(place.path or "/").is_relative_to(each) for each in (str(own), *_managed_folders(spec, place))
+            PurePosixPath(entry.path or "/").is_relative_to(each) for each in (str(own), *_managed_folders(spec, entry))
         ):
             continue
-        if place.kind == "tablespace":
-            yield _tablespace(spec, node.name, place)
+        if entry.kind == "tablespace":
+            yield _tablespace(spec, node.name, entry)
         else:
             yield Finding(
                 code="path-outside",
                 severity=Severity.WARNING,
-                message=f"{place.name} is {place.path} on {node.name}, outside its own folder: {_risk(spec)}",
-                hint=f"ALTER SYSTEM RESET {place.name}, or remove it from haop.toml; then haop up",
+                message=f"{entry.name} is {entry.path} on {node.name}, outside its own folder: {_risk(spec)}",
+                hint=f"ALTER SYSTEM RESET {entry.name}, or remove it from haop.toml; then haop up",
             )
 
 
-def _managed_folders(spec: ClusterSpec, place: Place) -> tuple[str, ...]:
+def _managed_folders(spec: ClusterSpec, entry: AbsolutePath) -> tuple[str, ...]:
     """The folders that haop's own settings use: on several hosts these are in a file, not on the command line."""
-    return ("/etc/haop", "/var/run/postgresql") if spec.hosts and place.kind == "setting" else ()
+    return ("/etc/haop", "/var/run/postgresql") if spec.hosts and entry.kind == "setting" else ()
 
 
-def own_place(spec: ClusterSpec, data_directory: str) -> PurePosixPath:
+def _own_folder(spec: ClusterSpec, data_directory: str) -> PurePosixPath:
     """The path that belongs to this node only: its volume, or its folder."""
     if spec.deployment.in_containers:
         return PurePosixPath(layout(spec.postgres, adopted=bool(spec.adopted)).mount)
@@ -62,17 +62,17 @@ def require_own_data(spec: ClusterSpec, status: ClusterStatus, names: Collection
                 raise Refused(finding.message, hint=finding.hint)
 
 
-def _tablespace(spec: ClusterSpec, node: str, place: Place) -> Finding:
-    if place.path:
-        message = f"tablespace {place.name} of {node} is at {place.path}, outside its own folder: {_risk(spec)}"
+def _tablespace(spec: ClusterSpec, node: str, entry: AbsolutePath) -> Finding:
+    if entry.path:
+        message = f"tablespace {entry.name} of {node} is at {entry.path}, outside its own folder: {_risk(spec)}"
         first = (
             ""
             if spec.deployment.in_containers
             else "first stop the standbys (haop restart NODE refuses to start them again); "
         )
-        hint = first + _MOVE.format(place.name)
+        hint = first + _MOVE.format(entry.name)
     else:
-        message = f"the directory of tablespace {place.name} is missing on {node}: its tables cannot be read"
+        message = f"the directory of tablespace {entry.name} is missing on {node}: its tables cannot be read"
         hint = "mount its disk again, or restore the directory from a backup"
     return Finding(code="tablespace", severity=Severity.ERROR, node=node, message=message, hint=hint)
 

@@ -90,7 +90,7 @@ def _primaries(status: ClusterStatus) -> Iterator[Finding]:
         yield Finding(code="two-primaries", severity=Severity.ERROR, message=message, hint=hint)
 
 
-def lost(services: Mapping[str, ServiceState]) -> tuple[str, str] | None:
+def missing_files(services: Mapping[str, ServiceState]) -> tuple[str, str] | None:
     """The message and the hint for services whose files were moved or deleted; None if there are none."""
     names = [name for name, service in services.items() if service.files_missing]
     if not names:
@@ -103,7 +103,7 @@ def lost(services: Mapping[str, ServiceState]) -> tuple[str, str] | None:
 
 
 def _missing_folder(status: ClusterStatus) -> Iterator[Finding]:
-    if problem := lost({node.name: node.service for node in status.nodes}):
+    if problem := missing_files({node.name: node.service for node in status.nodes}):
         yield Finding(code="folder-lost", severity=Severity.ERROR, message=problem[0], hint=problem[1])
 
 
@@ -162,7 +162,7 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
-    confirming = primary.server.confirming
+    sync_standbys = primary.server.sync_standbys
     if primary.server.synchronous_standby_names in {"", quorum([ARCHIVE])}:
         yield Finding(
             code="sync-unsatisfied",
@@ -171,9 +171,9 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
             message="durability is sync, but synchronous_standby_names is empty: commits are on the primary only",
             hint="start the standbys and set it: haop up",
         )
-    elif confirming <= {ARCHIVE}:
+    elif sync_standbys <= {ARCHIVE}:
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
-        effect = "only the archive confirms commits" if confirming and spec.hosts else "commits are blocked"
+        effect = "only the archive confirms commits" if sync_standbys and spec.hosts else "commits are blocked"
         hint = "start a standby: haop up"
         if spec.sync_strict:
             hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"
@@ -354,15 +354,15 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
 
 
 def assess_containers(
-    spec: ClusterSpec, status: ClusterStatus, addons: Mapping[str, ServiceState]
+    spec: ClusterSpec, status: ClusterStatus, sidecars: Mapping[str, ServiceState]
 ) -> tuple[Finding, ...]:
     """Every difference between the containers and `haop.toml`."""
     nodes = {node.name: node.service for node in status.nodes}
     return (
-        *_memory({**nodes, **addons}, set(nodes)),
+        *_memory({**nodes, **sidecars}, set(nodes)),
         *_disconnected(nodes),
         *_images(nodes),
-        *_sidecars(spec, addons),
+        *_sidecars(spec, sidecars),
         *_secrets(spec),
     )
 
@@ -399,7 +399,7 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
     """Another image may sort text differently, which breaks indexes silently."""
     images = {name: service.image for name, service in nodes.items() if service.image}
     if len(set(images.values())) > 1:
-        names = ", ".join(f"{name} {short(image)}" for name, image in images.items())
+        names = ", ".join(f"{name} {short_image(image)}" for name, image in images.items())
         yield Finding(
             code="images-differ",
             severity=Severity.WARNING,
@@ -408,8 +408,8 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
         )
 
 
-def _sidecars(spec: ClusterSpec, addons: Mapping[str, ServiceState]) -> Iterator[Finding]:
-    for name, service in addons.items():
+def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterator[Finding]:
+    for name, service in sidecars.items():
         if service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state
             message = f"{name} is {state}" + (f": {service.remark}" if service.remark else "")
@@ -441,10 +441,10 @@ def _secrets(spec: ClusterSpec) -> Iterator[Finding]:
         )
 
 
-def short(image: str) -> str:
+def short_image(image: str) -> str:
     """An image's name and the first characters of its digest.
 
-    >>> short("postgres:17@sha256:0123456789abcdef")
+    >>> short_image("postgres:17@sha256:0123456789abcdef")
     'postgres:17 0123456789ab'
     """
     name, _, digest = image.partition("@sha256:")

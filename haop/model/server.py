@@ -52,7 +52,7 @@ class Archiving:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class AbsolutePath:
     """A tablespace, or a setting, with an absolute path."""
 
     kind: str  # tablespace, setting
@@ -79,7 +79,7 @@ class Server:
     started_at: datetime
     senders: tuple[Sender, ...] = ()
     slots: tuple[Slot, ...] = ()
-    replay_awaits: str | None = None  # of a standby: the wait event of its replay
+    replay_wait_event: str | None = None  # of a standby: the wait event of its replay
     delay: str | None = None  # of a standby that replays late on purpose: its recovery_min_apply_delay
     forks: tuple[Fork, ...] = ()
     inserted: Lsn | None = None  # of a primary: the end of its WAL, which may not be written to disk yet
@@ -87,7 +87,7 @@ class Server:
     archiving: Archiving | None = None  # of a primary with an archive
     upstream: Endpoint | None = None  # of a standby: the host and port in its primary_conninfo
     data_directory: str = ""
-    places: tuple[Place, ...] = ()
+    absolute_paths: tuple[AbsolutePath, ...] = ()
 
     @property
     def wal_end(self) -> Lsn:
@@ -95,7 +95,7 @@ class Server:
         return max(self.lsn, self.received_lsn or self.lsn)
 
     @property
-    def confirming(self) -> frozenset[str]:
+    def sync_standbys(self) -> frozenset[str]:
         """The application names of the synchronous standbys that are streaming."""
         synchronous = (sender for sender in self.senders if sender.sync_state in {"sync", "quorum"})
         return frozenset(sender.application_name for sender in synchronous if sender.state == "streaming")
@@ -103,7 +103,7 @@ class Server:
     @property
     def replay_paused(self) -> bool:
         """Whether replay is paused on a standby that has WAL to replay."""
-        return self.replay_awaits == "RecoveryPause"
+        return self.replay_wait_event == "RecoveryPause"
 
     @property
     def replay_hold(self) -> str | None:

@@ -105,7 +105,7 @@ class ServiceState:
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class LastExit:
     """The last unexpected exit of a service."""
 
     at: datetime
@@ -123,7 +123,7 @@ class Exit:
     service: str
     at: float  # monotonic clock, seconds
     how: str  # "exit code 137, out of memory"; ENDED if the runtime knows no more
-    told: bool = False  # whether this exit was reported before, without the reason
+    already_reported: bool = False  # whether this exit was reported before, without the reason
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 # A standby must have at least the primary's value of these (PostgreSQL's documentation, "Hot Standby", 27.4.3).
-AT_LEAST_THE_PRIMARYS = frozenset(
+HOT_STANDBY_LIMITS = frozenset(
     {
         "max_connections",
         "max_locks_per_transaction",
@@ -60,14 +60,14 @@ class Pending:
     def lowered(self) -> bool:
         """Whether the primary must have the new value before a standby may."""
         try:
-            return self.name in AT_LEAST_THE_PRIMARYS and int(self.wanted, 0) < int(self.current, 0)
+            return self.name in HOT_STANDBY_LIMITS and int(self.wanted, 0) < int(self.current, 0)
         except ValueError:  # such as "1e3", which PostgreSQL accepts: use the order that is always safe
             return False
 
     @property
     def raised(self) -> bool:
         """Whether a standby must have the new value before the primary may."""
-        return self.name in AT_LEAST_THE_PRIMARYS and not self.lowered
+        return self.name in HOT_STANDBY_LIMITS and not self.lowered
 
     def __str__(self) -> str:
         return f"{self.name} {self.current} → {self.wanted}"
@@ -121,17 +121,17 @@ class Restarts:
         return [name for name in self.nodes if change in map(str, self.settings[name])]
 
 
-def own(major: int) -> Mapping[str, str]:
+def session_settings(major: int) -> Mapping[str, str]:
     """The settings of a session of any of haop's roles on a server of that major version."""
     return {**_COMMON, **({"transaction_timeout": "0"} if major >= 17 else {})}
 
 
-def superuser(major: int) -> Mapping[str, str]:
+def superuser_settings(major: int) -> Mapping[str, str]:
     """The settings of a superuser's session. From 17 on, a login event trigger may refuse sessions."""
-    return {**own(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
+    return {**session_settings(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
 
 
-def interactive(*, superuser: bool, public: bool) -> Mapping[str, str]:
+def psql_settings(*, superuser: bool, public: bool) -> Mapping[str, str]:
     """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
 
     pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
@@ -166,10 +166,10 @@ def quorum(names: Iterable[str]) -> str:
     return f"ANY {number} ({', '.join(quoted)})" if quoted else ""
 
 
-def possible(names: Collection[str], rank: Callable[[str], object] = str) -> frozenset[str]:
+def eligible_sync_names(names: Collection[str], rank: Callable[[str], object] = str) -> frozenset[str]:
     """The names that commits can wait for: PostgreSQL cannot wait for the archive and any one of several standbys.
 
-    >>> sorted(possible({"db2", "db3"})), sorted(possible({"db2", "db3", "haop_archive"}))
+    >>> sorted(eligible_sync_names({"db2", "db3"})), sorted(eligible_sync_names({"db2", "db3", "haop_archive"}))
     (['db2', 'db3'], ['db2', 'haop_archive'])
 
     Args:

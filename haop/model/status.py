@@ -157,7 +157,7 @@ class ClusterStatus:
         node = self.node(name)
         if not isinstance(node, Reachable) or node.server.receiver == "streaming" or not node.server.upstream:
             return None
-        if node.server.replay_awaits not in {"RecoveryPause", "RecoveryApplyDelay"}:
+        if node.server.replay_wait_event not in {"RecoveryPause", "RecoveryApplyDelay"}:
             return None
         return f"{node.server.replay_hold}; it connects to the primary once it has replayed the WAL that it has"
 

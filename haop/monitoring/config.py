@@ -5,8 +5,8 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.model.authentication import EXPORTER, METRICS, derived_password
-from haop.model.config.sections import ADDRESSES, HEARTBEAT
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
@@ -25,8 +25,8 @@ class Monitoring(Sidecar):
 
     name: ClassVar[str] = "monitoring"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
-    settles: ClassVar[bool] = True
-    serves: ClassVar[bool] = False
+    may_have_own_host: ClassVar[bool] = True
+    serves_clients: ClassVar[bool] = False
     scrapes: ClassVar[bool] = True
     keeps_data: ClassVar[bool] = True
     logs_as_node: ClassVar[bool] = True
@@ -43,7 +43,7 @@ class Monitoring(Sidecar):
         if not given:
             return None
         made = cls(
-            port=table.whole("port", at_least=1024, at_most=65000, default=PORT),
+            port=table.integer("port", at_least=1024, at_most=65000, default=PORT),
             exporter=table.flag("exporter", default=False),
             host=table.text("host", None),
         )
@@ -55,23 +55,23 @@ class Monitoring(Sidecar):
         """The number of consecutive ports that the sidecar uses."""
         return EXPORTER_OFFSET + (NODES_AT_MOST if self.exporter else 0)
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The service; the notification URLs are in a file that only it can read."""
         files = {
             f"{self.name}/Dockerfile": shipped("compose") / self.name / "Dockerfile",
             f"{self.name}/alerts.yml": shipped("templates") / "monitoring/alerts.yml",
             **{f"{self.name}/agent/{name}": shipped("agent") / name for name in ("__init__.py", "monitor.py")},
         }
-        secrets = {"addresses": around.secrets.get(ADDRESSES, "")}
-        if not around.apart:  # on one machine the guard sends the heartbeat
-            secrets["heartbeat"] = around.secrets.get(HEARTBEAT, "")
-            secrets["metrics"] = derived_password(around.secrets["POSTGRES_PASSWORD"], METRICS)
+        secrets = {"addresses": context.secrets.get(NOTIFY_URLS, "")}
+        if not context.own_network:  # on one machine the guard sends the heartbeat
+            secrets["heartbeat"] = context.secrets.get(HEARTBEAT, "")
+            secrets["metrics"] = derived_password(context.secrets["POSTGRES_PASSWORD"], METRICS)
         if self.exporter:
             secrets |= {
-                "exporter": derived_password(around.secrets["POSTGRES_PASSWORD"], EXPORTER),
-                "ca.crt": around.authority,
+                "exporter": derived_password(context.secrets["POSTGRES_PASSWORD"], EXPORTER),
+                "ca.crt": context.authority,
             }
-        nodes = (f"{name}={address}" for name, address in zip(around.nodes, around.places, strict=True))
+        nodes = (f"{name}={address}" for name, address in zip(context.nodes, context.endpoints, strict=True))
         return Service(
             name=self.name,
             image=built("haop-monitoring", *files.values()),
@@ -81,11 +81,11 @@ class Monitoring(Sidecar):
             listens_on=PORT,
             user=_USER,
             files=files,
-            folders={"../.haop/metrics": "/guard"} if around.apart else {},
+            folders={"../.haop/metrics": "/guard"} if context.own_network else {},
             environment={
-                "HAOP_CLUSTER": around.cluster,
-                "HAOP_LISTEN": "0.0.0.0" if around.apart else "127.0.0.1",  # noqa: S104 - in its container
-                "HAOP_PORT": str(PORT if around.apart else self.port),
+                "HAOP_CLUSTER": context.cluster,
+                "HAOP_LISTEN": "0.0.0.0" if context.own_network else "127.0.0.1",  # noqa: S104 - in its container
+                "HAOP_PORT": str(PORT if context.own_network else self.port),
                 "HAOP_NODES": " ".join(nodes) if self.exporter else "",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},

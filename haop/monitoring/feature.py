@@ -7,7 +7,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import ConnectionFailed
 from haop.model.authentication import EXPORTER, derived_password
-from haop.model.config.sections import ADDRESSES, EXAMPLES
+from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import Monitoring
@@ -43,13 +43,13 @@ class MonitoringFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> tuple[Finding, ...]:
         """A finding if haop.toml enables notifications but .env has no address."""
         spec = cluster.project.spec
-        if not (spec.notify or Monitoring.name in spec.sidecars) or cluster.secrets.values.get(ADDRESSES, "").split():
+        if not (spec.notify or Monitoring.name in spec.sidecars) or cluster.secrets.values.get(NOTIFY_URLS, "").split():
             return ()
         return (
             Finding(
                 code="nobody-told",
                 severity=Severity.INFO,
-                message=f"no notification address: set {ADDRESSES} in .env",
+                message=f"no notification address: set {NOTIFY_URLS} in .env",
                 hint=EXAMPLES,
             ),
         )

@@ -18,7 +18,7 @@ import requests
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration, CommandFailed, HaopError
 from haop.guard import process
-from haop.model.config.sections import ADDRESSES, EXAMPLES, HEARTBEAT
+from haop.model.config.sections import EXAMPLES, HEARTBEAT, NOTIFY_URLS
 from haop.model.finding import Finding, Severity
 from haop.operations import status
 from haop.system import programs, state_file
@@ -138,8 +138,8 @@ def addresses(values: Mapping[str, str]) -> Sequence[str]:
     Raises:
         BadConfiguration: there is none.
     """
-    if not (urls := values.get(ADDRESSES, "").split()):
-        raise BadConfiguration(f".env: {ADDRESSES} is missing or empty", hint=EXAMPLES)
+    if not (urls := values.get(NOTIFY_URLS, "").split()):
+        raise BadConfiguration(f".env: {NOTIFY_URLS} is missing or empty", hint=EXAMPLES)
     return urls
 
 

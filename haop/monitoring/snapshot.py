@@ -19,7 +19,7 @@ from haop.cluster import Cluster, certificate_expiry
 from haop.cluster import disks as cluster_disks
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import PlaceSeen
+from haop.model.diagnosis import DiskFacts
 from haop.model.health import assess, health
 from haop.model.server import Server
 from haop.model.service import Endpoint, ServiceState, State
@@ -29,7 +29,7 @@ from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import observe
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, failed, opened, query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, query, statement_failure
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
@@ -72,11 +72,11 @@ class _ServerConnection:
             self._link = self._link or opened(
                 self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
             )
-            server = observe.ask(self._link)
+            server = observe.server_state(self._link)
             return server, _vitals(self._link, server.version_num // 10000)
         except psycopg.Error as error:
             self.close()
-            raise failed(error) from error
+            raise statement_failure(error) from error
         except Unanswered:
             self.close()
             raise
@@ -102,7 +102,7 @@ class SlowMetrics:
 
     assessment: Assessment  # all findings of `haop status`
     backups: Health | None
-    disks: Mapping[str, PlaceSeen]  # per node; the last known values for a node that is down
+    disks: Mapping[str, DiskFacts]  # per node; the last known values for a node that is down
     certificates: Mapping[str, datetime]  # the expiry time per server
     pools: tuple[Mapping[str, str], ...]  # see `pooler.pools`
     drill: Mapping[str, float]  # the measurements of the last drill
@@ -241,7 +241,7 @@ class Sampler:
                 backups=backups,
                 pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),
-                disks={**before, **{name: disk for name, disk in disks.items() if isinstance(disk, PlaceSeen)}},
+                disks={**before, **{name: disk for name, disk in disks.items() if isinstance(disk, DiskFacts)}},
                 certificates={name: expiry for name, expiry in expiries.items() if isinstance(expiry, datetime)},
             )
             self._refreshed_at = time.monotonic()

@@ -57,8 +57,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
                     runtime.remove(name)
                 runtime.down(volumes=volumes, say=report if volumes else set_detail)
         if volumes:
-            moved.leave(cluster.project, None)
-            moved.arrive(cluster.project, None)
+            moved.set_departure(cluster.project, None)
+            moved.set_arrival(cluster.project, None)
     return tuple(order)
 
 

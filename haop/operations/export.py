@@ -40,7 +40,7 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("the cluster has no primary", hint="haop status")
     with connected(primary.endpoint, cluster.accounts.admin) as connection:
-        data = replication.bytes_of_data(connection)
+        data = replication.total_database_bytes(connection)
     given = dict(spec.parameters)
     libraries = given.pop(_LIBRARIES, "").split(",")
     fixed = sorted(filter(_FIXED.match, given))

@@ -13,7 +13,7 @@ from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds
 from haop.model.config.deployment import DEPLOYMENTS, HOSTS
 from haop.model.config.endpoint import PORT, ProxySpec
-from haop.model.config.hosts import HERE, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
+from haop.model.config.hosts import LOCAL_DOCKER, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
@@ -180,7 +180,7 @@ def hosts_spec(options: InitOptions) -> HostsSpec:
     Raises:
         SpecError: the hosts cannot be parsed, or cannot form an etcd quorum.
     """
-    hosts = parse_hosts(map(_resolve_context, options.hosts)) or (HostSpec("here", HERE, "127.0.0.1"),)
+    hosts = parse_hosts(map(_resolve_context, options.hosts)) or (HostSpec("here", LOCAL_DOCKER, "127.0.0.1"),)
     port = 2379 if options.hosts else free_ports(2, 2379)
     return HostsSpec.of(hosts, etcd_port=port)
 

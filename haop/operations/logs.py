@@ -54,7 +54,7 @@ def events(
     """
     more = _exit_events(project)
     try:
-        more += audit.of_others(project)
+        more += audit.remote_events(project)
     except ConnectionFailed:
         warn("etcd does not answer: Patroni's failovers and the commands of other operators are missing")
     more = sorted((event for event in more if since is None or event.at >= since), key=_at)

@@ -88,14 +88,14 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
             departure = _hand_over(old, new, progress, confirm)
         if not new.engine.observe().primary:
             if old.engine.observe().primary:
-                moved.leave(old.project, None)  # it was started again; clients may have written since
+                moved.set_departure(old.project, None)  # it was started again; clients may have written since
                 raise HaopError(f"the cluster in {old.project.root} accepts writes again", hint="repeat the command")
             _engine(old).seal()
             intent.clear(old.project)
-            moved.leave(new.project, None)  # before promotion: both must never be marked as moved
+            moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
             _engine(new).take_over(Lsn.parse(departure.last), progress)
-    moved.leave(new.project, None)
-    moved.arrive(new.project, None)
+    moved.set_departure(new.project, None)
+    moved.set_arrival(new.project, None)
     return up.up(new, progress, lambda _plan: True)
 
 
@@ -131,13 +131,13 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
     if new:
         with suppress(HaopError) if assume_fenced else nullcontext():
             _engine(new).seal()
-        moved.leave(new.project, moved.Departure(str(old.project.root), departure.primary, departure.last))
+        moved.set_departure(new.project, moved.Departure(str(old.project.root), departure.primary, departure.last))
     if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes
         _engine(old).take_over(Lsn.parse(departure.last), progress)
     else:
         intent.begin(old.project, "move", departure.primary)  # `up` makes that node the primary again
-    moved.arrive(old.project, None)
-    moved.leave(old.project, None)
+    moved.set_arrival(old.project, None)
+    moved.set_departure(old.project, None)
     return up.up(old, progress, lambda _plan: True)
 
 
@@ -223,7 +223,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)
     with runtime.lend(endpoint) as reachable:
-        moved.arrive(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
+        moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
         _admit(old, new, progress)
         with guard_hold.release(old.project, "move"):  # a copy may take hours
@@ -244,7 +244,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
             hint = f"nothing was promoted; start the old cluster again: haop -C {old.project.root} up"
             raise HaopError(f"the move failed: {error.message}", hint=hint) from error
         departure = moved.Departure(str(new.project.root), primary, str(last))
-        moved.leave(old.project, departure)
+        moved.set_departure(old.project, departure)
         return departure
 
 

@@ -10,7 +10,7 @@ from haop.cluster.feature import features
 from haop.engines.base import ignore_event
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
-from haop.model.health import lost
+from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.operations import render, status
@@ -55,7 +55,7 @@ def up(
     if (moves or removals) and not consent((*moves, *removals)):
         keep = "; to keep these nodes: haop up without --prune" if removals else ""
         raise Refused("not confirmed", hint=f"to confirm: --yes{keep}")
-    if problem := lost({node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}):
+    if problem := missing_files({node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}):
         raise Refused(problem[0], hint=problem[1])
     _kill_intruders(cluster)
     _complete_restore(cluster)
@@ -139,7 +139,7 @@ def _restart_outdated(
 ) -> status.Assessment:
     """Restart the outdated services, if `consent` allows it; otherwise add a finding to the assessment."""
     specs = cluster.project.spec.sidecars
-    if without_clients := [name for name in outdated if name in specs and not specs[name].serves]:
+    if without_clients := [name for name in outdated if name in specs and not specs[name].serves_clients]:
         restarts.sidecars(cluster, without_clients, progress)
         outdated = [name for name in outdated if name not in without_clients]
     changes = cluster.engine.pending(outdated)

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.model.authentication import POOLER, derived_password
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
 from haop.system.files import built, shipped, sources
@@ -28,7 +28,7 @@ class Pooler(Sidecar):
     name: ClassVar[str] = "pooler"
     logs_as_node: ClassVar[bool] = True
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
-    everywhere: ClassVar[bool] = True
+    per_host: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("pooler.sh",)
 
     port: int = PORT
@@ -42,8 +42,8 @@ class Pooler(Sidecar):
         if not given:
             return None
         made = cls(
-            port=table.whole("port", at_least=1, at_most=65535, default=PORT),
-            size=table.whole("size", at_least=1) if "size" in table.values else None,
+            port=table.integer("port", at_least=1, at_most=65535, default=PORT),
+            size=table.integer("size", at_least=1) if "size" in table.values else None,
             pause_timeout_seconds=table.duration("pause_timeout", _PAUSE_SECONDS),
         )
         if not _SHORTEST_PAUSE <= made.pause_timeout_seconds <= _LONGEST_PAUSE:
@@ -61,20 +61,20 @@ class Pooler(Sidecar):
         """The pooler of one host, which listens on that host's loopback interface."""
         return replace(self, host=host)
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The service's role may only look up the verifiers of other roles."""
-        password = derived_password(around.secrets["POSTGRES_PASSWORD"], POOLER)
-        size = self.size or pool_size(around.max_connections, len(poolers(around.beside)))
+        password = derived_password(context.secrets["POSTGRES_PASSWORD"], POOLER)
+        size = self.size or pool_size(context.max_connections, len(poolers(context.sidecars)))
         secrets = {"password": f"{password}\n", "size": f"{size}\n"}
-        if around.authority:
-            certificate, key = around.certify(self.name)
-            secrets |= {"ca.crt": around.authority, "server.crt": certificate, "server.key": key}
+        if context.authority:
+            certificate, key = context.certify(self.name)
+            secrets |= {"ca.crt": context.authority, "server.crt": certificate, "server.key": key}
         dockerfile = shipped("compose") / "pgbouncer" / "Dockerfile"
         return Service(
             name=self.name,
-            image=built("haop-pgbouncer", dockerfile, base=around.image),
+            image=built("haop-pgbouncer", dockerfile, base=context.image),
             build="./pgbouncer",
-            arguments={"BASE": around.image},
+            arguments={"BASE": context.image},
             script="pooler.sh",
             user=_USER,
             reloads=True,
@@ -84,12 +84,12 @@ class Pooler(Sidecar):
             environment={
                 "HAOP_SECRETS": "/run/secrets",
                 "HAOP_BINDIR": "",
-                "HAOP_LISTEN": "*" if around.apart else "127.0.0.1",
-                "HAOP_PORT": str(PORT if around.apart else self.port),
-                "HAOP_HOSTS": " ".join(address.host for address in around.places),
-                "HAOP_PORTS": " ".join(str(address.port) for address in around.places),
-                "HAOP_TLS": "require" if around.require_tls else "allow",
-                "HAOP_DATABASE": around.database,
+                "HAOP_LISTEN": "*" if context.own_network else "127.0.0.1",
+                "HAOP_PORT": str(PORT if context.own_network else self.port),
+                "HAOP_HOSTS": " ".join(address.host for address in context.endpoints),
+                "HAOP_PORTS": " ".join(str(address.port) for address in context.endpoints),
+                "HAOP_TLS": "require" if context.require_tls else "allow",
+                "HAOP_DATABASE": context.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
                 # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
                 "HAOP_SCRIPT": built("pooler.sh", *sources("pooler/pooler.sh.j2")),

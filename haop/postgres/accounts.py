@@ -23,13 +23,13 @@ class Accounts:
             user="postgres",
             password=self._secrets.postgres_password,
             ca=self._authority if self._authority.exists() else None,
-            session=session.superuser(self._spec.postgres),
+            session=session.superuser_settings(self._spec.postgres),
         )
 
     @property
     def reader(self) -> Login:
         """The read-only role for table contents: functions of the tables' owners run with only its privileges."""
-        settings = session.own(self._spec.postgres)
+        settings = session.session_settings(self._spec.postgres)
         return replace(self.admin, user=READER, password=self._secrets.reader_password, session=settings)
 
     @property

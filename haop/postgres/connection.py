@@ -19,14 +19,14 @@ from psycopg.rows import TupleRow
 
 from haop.errors import ConnectionFailed
 from haop.model import authentication, settings
-from haop.model.authentication import LONGEST, FirstWord, first_word, request
+from haop.model.authentication import MAX_RESPONSE_BYTES, StartupResponse, parse_startup_response, startup_message
 from haop.model.service import Endpoint
 from haop.model.status import FULL, NoAnswer
 
 # psycopg raises a connect_timeout below 2 s to 2 s (libpq's documentation, "connect_timeout").
 CONNECT_SECONDS = 2
 ANSWER_SECONDS = 2.0
-ADMINISTRATOR, DISK_FULL = "57P01", "53100"
+ADMIN_SHUTDOWN, DISK_FULL = "57P01", "53100"
 REJECTED = "the server rejects the password in .env"
 # The prefix of psycopg and libpq before the server's message.
 _PREFIX = re.compile(r"^connection failed: (connection to server at .*? failed: )?")
@@ -46,15 +46,15 @@ class Unanswered(ConnectionFailed):
         self.code = code  # SQLSTATE; None if the server sent none
 
 
-def first_response(endpoint: Endpoint, user: str, database: str) -> FirstWord | None:
+def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupResponse | None:
     """The server's response to a startup message; None if no server listens or responds in time."""
     with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=CONNECT_SECONDS) as sock:
-        sock.sendall(request(user, database))
-        return first_word(sock.recv(LONGEST))
+        sock.sendall(startup_message(user, database))
+        return parse_startup_response(sock.recv(MAX_RESPONSE_BYTES))
     return None
 
 
-def connection_failure(error: psycopg.Error, response: FirstWord | None) -> Unanswered:
+def connection_failure(error: psycopg.Error, response: StartupResponse | None) -> Unanswered:
     """The failure of a connection attempt, from the driver's error and the server's first response."""
     if isinstance(error, psycopg.errors.ConnectionTimeout):
         return Unanswered(NoAnswer.SILENT, reason(error))
@@ -63,17 +63,17 @@ def connection_failure(error: psycopg.Error, response: FirstWord | None) -> Unan
     return Unanswered(response.kind, reason(error, response.code), response.code)
 
 
-def failed(error: psycopg.Error) -> Unanswered:
+def statement_failure(error: psycopg.Error) -> Unanswered:
     """The failure of a statement on an open connection."""
     why, code = reason(error), error.sqlstate
     if code is None:
         return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why)
-    return Unanswered(ended(code), why, code)
+    return Unanswered(classify_sqlstate(code), why, code)
 
 
-def ended(code: str | None) -> NoAnswer:
+def classify_sqlstate(code: str | None) -> NoAnswer:
     """Classify the end of a session by the SQLSTATE that the server sent."""
-    if code == ADMINISTRATOR:
+    if code == ADMIN_SHUTDOWN:
         return NoAnswer.ENDED
     return NoAnswer.LOST if code and code.startswith("57P") else NoAnswer.BROKEN
 
@@ -122,13 +122,13 @@ class Login:
 
     def parameters(self) -> dict[str, Any]:
         """The libpq parameters, without host and port."""
-        asked = authentication.asked(str(self.ca) if self.ca else None, pooled=self.pooled)
+        verification = authentication.verification_parameters(str(self.ca) if self.ca else None, pooled=self.pooled)
         return {
             "user": self.user,
             "password": self.password,
             "dbname": self.database,
             **({} if self.ca else {"sslmode": "disable"}),
-            **asked,
+            **verification,
         }
 
 
@@ -200,9 +200,9 @@ def opened(
             return open_connection(endpoint, login, name=name, answer_seconds=answer_seconds)
         except psycopg.Error as error:
             timed_out = isinstance(error, psycopg.errors.ConnectionTimeout)
-            response = None if timed_out else first_response(endpoint, login.user, login.database)
+            response = None if timed_out else probe_startup(endpoint, login.user, login.database)
             # A server that was starting or had no free connection a moment ago may accept one now.
-            if last or not (response and response.welcome):
+            if last or not (response and response.accepts_clients):
                 raise connection_failure(error, response) from error
     raise AssertionError("unreachable")
 
@@ -220,11 +220,11 @@ def connected(
         try:
             yield connection
         except psycopg.Error as error:
-            raise failed(error) from error
+            raise statement_failure(error) from error
 
 
 class Sessions:
-    """Idle sessions, which are reused only within `kept`: an old session does not prove that a login works."""
+    """Idle sessions, which are reused only within `reusing`: an old session does not prove that a login works."""
 
     def __init__(self) -> None:
         self._idle: dict[Endpoint, BoundedConnection] = {}
@@ -233,7 +233,7 @@ class Sessions:
         self._lock = threading.Lock()
 
     @contextmanager
-    def kept(self) -> Iterator[None]:
+    def reusing(self) -> Iterator[None]:
         """Reuse sessions until the last open block of this kind exits."""
         with self._lock:
             self._open_blocks += 1
@@ -254,13 +254,13 @@ class Sessions:
             try:
                 yield session
             except psycopg.Error as error:
-                raise failed(error) from error
+                raise statement_failure(error) from error
             with self._lock:
                 if self._open_blocks and not session.closed and self._idle.setdefault(endpoint, session) is session:
                     closing.pop_all()
 
     def prepare(self, endpoint: Endpoint, login: Login, warm_up: Callable[[BoundedConnection], object]) -> None:
-        """Open a spare session for a `kept` block that begins within seconds. Call it again to keep the session.
+        """Open a spare session for a `reusing` block that begins within seconds. Call it again to keep the session.
 
         Args:
             endpoint: the server; only one thread at a time may prepare each server.
@@ -279,7 +279,7 @@ class Sessions:
                 else:
                     warm_up(session)
             except psycopg.Error as error:
-                raise failed(error) from error
+                raise statement_failure(error) from error
             self._spare[endpoint] = session, time.monotonic()
             closing.pop_all()
 

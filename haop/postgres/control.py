@@ -16,7 +16,7 @@ _SHUT_DOWN, _SHUT_DOWN_IN_RECOVERY, _IN_ARCHIVE_RECOVERY = 1, 2, 5  # DBState
 
 
 @dataclass(frozen=True, slots=True)
-class Control:
+class ControlFile:
     """The fields of a control file that describe how the server stopped."""
 
     system: str  # the system identifier
@@ -28,7 +28,7 @@ class Control:
     needed_timeline: int
 
 
-def parse(content: bytes) -> Control:
+def parse(content: bytes) -> ControlFile:
     """Read the bytes of `global/pg_control`.
 
     Raises:
@@ -41,4 +41,6 @@ def parse(content: bytes) -> Control:
     # A primary that is stopped during crash recovery is "shut down in recovery", too. It has no minimum recovery
     # position once it has written a checkpoint.
     standby = state == _IN_ARCHIVE_RECOVERY or (state == _SHUT_DOWN_IN_RECOVERY and bool(needed))
-    return Control(str(system), state == _SHUT_DOWN, standby, timeline, Lsn(checkpoint), Lsn(needed), needed_timeline)
+    return ControlFile(
+        str(system), state == _SHUT_DOWN, standby, timeline, Lsn(checkpoint), Lsn(needed), needed_timeline
+    )

@@ -6,7 +6,7 @@ from typing import Any
 from psycopg.rows import dict_row
 
 from haop.errors import ConnectionFailed
-from haop.model.diagnosis import Rule, ServerSeen
+from haop.model.diagnosis import HbaRule, ServerFacts
 from haop.model.server import Slot
 from haop.model.service import Endpoint
 from haop.model.settings import Pending
@@ -16,7 +16,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _SECONDS = 10.0
 
 
-def server(endpoint: Endpoint, login: Login, database: str) -> ServerSeen:
+def server(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
     """Collect the facts for `haop doctor`, over one connection and a second one to the application's database.
 
     Raises:
@@ -42,7 +42,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerSeen:
     values: dict[str, Any] = {
         key: tuple(value) if isinstance(value, list) else value for key, value in {**row, **trust}.items()
     }
-    return ServerSeen(
+    return ServerFacts(
         **values,
         pending=pending,
         rules=rules,
@@ -68,10 +68,10 @@ def _application(endpoint: Endpoint, login: Login) -> tuple[set[str], dict[str, 
         return set(), {"closed": error.message}
 
 
-def hba_rules(connection: BoundedConnection) -> tuple[Rule, ...]:
+def hba_rules(connection: BoundedConnection) -> tuple[HbaRule, ...]:
     """The rules of `pg_hba.conf`, in order. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
-        return tuple(Rule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
+        return tuple(HbaRule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
 
 
 def is_disk_full(endpoint: Endpoint, admin: Login) -> bool:

@@ -124,12 +124,12 @@ def older_than(since: datetime) -> Callable[[bytes], bool | None]:
     return lambda line: match[1] < floor if (match := _BEGIN.match(line)) else None
 
 
-def complaints(output: str) -> str:
+def startup_errors(output: str) -> str:
     """The errors of a server that did not start, joined by " / ", without timestamps and routine messages.
 
-    >>> complaints("08:00 [7] LOG:  skipping missing configuration file / 08:00 [7] FATAL:  too small")
+    >>> startup_errors("08:00 [7] LOG:  skipping missing configuration file / 08:00 [7] FATAL:  too small")
     'too small'
-    >>> complaints("no such program")
+    >>> startup_errors("no such program")
     'no such program'
     """
     matches = (_MESSAGE.search(part) for part in output.split(" / "))

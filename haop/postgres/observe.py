@@ -7,19 +7,19 @@ from psycopg import Cursor
 from psycopg.rows import dict_row
 
 from haop.model.lsn import Lsn
-from haop.model.server import Archiving, Fork, Place, Role, Sender, Server, Slot
+from haop.model.server import AbsolutePath, Archiving, Fork, Role, Sender, Server, Slot
 from haop.postgres.connection import BoundedConnection, query
-from haop.postgres.settings import place
+from haop.postgres.settings import endpoint_in
 
 
-def ask(connection: BoundedConnection) -> Server:
+def server_state(connection: BoundedConnection) -> Server:
     """Ask a server for its role, timeline, positions, senders and slots. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         row = cursor.execute(query("node")).fetchone()
         assert row is not None
         senders = _senders(cursor)
         archiver = cursor.execute(query("archiver")).fetchone()
-        places = tuple(Place(**r) for r in cursor.execute(query("places")))
+        absolute_paths = tuple(AbsolutePath(**r) for r in cursor.execute(query("places")))
         slots = tuple(slot for r in cursor.execute(query("slots")) if (slot := Slot(**r)).physical)
     return Server(
         role=Role(row.pop("role")),
@@ -28,10 +28,10 @@ def ask(connection: BoundedConnection) -> Server:
         oldest_wal=_lsn(row.pop("oldest_wal")),
         received_lsn=_lsn(row.pop("received_lsn")),
         forks=forks(row.pop("history") or ""),
-        upstream=place(row.pop("upstream") or ""),
+        upstream=endpoint_in(row.pop("upstream") or ""),
         senders=senders,
         slots=slots,
-        places=places,
+        absolute_paths=absolute_paths,
         archiving=Archiving(**archiver) if archiver else None,
         **row,
     )

@@ -20,7 +20,7 @@ from haop.system.clock import SYSTEM_CLOCK, Clock
 # The content of a placeholder history file, for a timeline of another node: a comment.
 _PLACEHOLDER = "# of another node"
 
-# Prefix of the setting that keeps the previous value in postgresql.auto.conf until `put_back`; "" means no value.
+# Prefix of the setting in postgresql.auto.conf that keeps the old value until `restore_overrides`; "" means no value.
 _BACKUP_PREFIX = "haop.before_"
 # A web request's query blocks replay for less than this, and may finish.
 _GRACE_SECONDS = 0.05
@@ -95,7 +95,7 @@ def _set(connection: BoundedConnection, **settings: str) -> None:
     connection.execute("SELECT pg_reload_conf()")
 
 
-def forget_settings(connection: BoundedConnection) -> None:
+def reset_replication_settings(connection: BoundedConnection) -> None:
     """Reset the replication settings that another engine left in `postgresql.auto.conf`."""
     names = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names", "restore_command")
     found = connection.execute(
@@ -157,7 +157,7 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     """Make a standby restore WAL segments and history files from a folder that its server can read.
 
     Within this block the standby has no upstream: replay would wait while the WAL receiver tries to reach a node that
-    is down. A replay delay is switched off. `restore_command` and the delay stay changed until `put_back`.
+    is down. A replay delay is switched off. `restore_command` and the delay stay changed until `restore_overrides`.
 
     Raises:
         HaopError: the folder's name cannot be written in a setting.
@@ -190,7 +190,7 @@ def above_timeline(connection: BoundedConnection, highest: int) -> Iterator[None
     When the standby looks for the history file of a number that it does not have, it gets a placeholder. So it neither
     follows that timeline nor takes its number. At the end, all settings changed for the promotion are restored.
     """
-    own = advance(connection).timeline
+    own = standby_position(connection).timeline
     if highest > own:
         row = connection.execute("SHOW restore_command").fetchone()
         before = str(row[0]) if row and row[0] else "false"
@@ -202,7 +202,7 @@ def above_timeline(connection: BoundedConnection, highest: int) -> Iterator[None
     finally:
         if highest > own:
             with suppress(errors.Error):  # the next cleanup or the node script does it then
-                put_back(connection)
+                restore_overrides(connection)
 
 
 def fill_histories(connection: BoundedConnection) -> None:
@@ -217,7 +217,7 @@ def fill_histories(connection: BoundedConnection) -> None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Advance:
+class StandbyPosition:
     """The position of a standby, and the format of its WAL."""
 
     timeline: int
@@ -230,12 +230,12 @@ class Advance:
     forks: tuple[Fork, ...]  # the end of each earlier timeline
 
 
-def advance(connection: BoundedConnection) -> Advance:
+def standby_position(connection: BoundedConnection) -> StandbyPosition:
     """Ask a standby for its position."""
     with connection.cursor(row_factory=dict_row) as cursor:
         row = cursor.execute(query("advance")).fetchone()
     assert row is not None
-    return Advance(
+    return StandbyPosition(
         received=Lsn.parse(row.pop("received")),
         replayed=Lsn.parse(row.pop("replayed")),
         system=row.pop("system") % 2**64,
@@ -262,21 +262,21 @@ def has_sent(connection: BoundedConnection, slot: str, lsn: Lsn) -> bool:
     return bool(row and row[0])
 
 
-def settled(connection: BoundedConnection) -> tuple[bool, Lsn]:
+def sync_names_in_effect(connection: BoundedConnection) -> tuple[bool, Lsn]:
     """Whether `synchronous_standby_names` is already in effect; and the primary's flush position."""
     row = connection.execute(query("settled")).fetchone()
     assert row is not None
     return bool(row[0]), Lsn.parse(row[1])
 
 
-def bytes_of_data(connection: BoundedConnection) -> int:
+def total_database_bytes(connection: BoundedConnection) -> int:
     """The size of all databases."""
     row = connection.execute("SELECT sum(pg_database_size(oid))::bigint FROM pg_database").fetchone()
     assert row
     return int(row[0])
 
 
-def release(connection: BoundedConnection, clock: Clock = SYSTEM_CLOCK) -> int:
+def unblock_replay(connection: BoundedConnection, clock: Clock = SYSTEM_CLOCK) -> int:
     """Resume paused replay, and terminate the sessions that block it; returns their number.
 
     New sessions may block replay later, so call this repeatedly while you wait. It does nothing on a primary.
@@ -296,7 +296,7 @@ def release(connection: BoundedConnection, clock: Clock = SYSTEM_CLOCK) -> int:
     return len(blocking)
 
 
-def wake(connection: BoundedConnection) -> None:
+def retry_wal_retrieval(connection: BoundedConnection) -> None:
     """Interrupt `wal_retrieve_retry_interval` with a reload.
 
     A standby that is promoted while it tries to stream retries once (xlogrecovery.c, "WaitForWALToBecomeAvailable").
@@ -318,7 +318,7 @@ def is_delayed(connection: BoundedConnection) -> bool:
 
 
 def override(connection: BoundedConnection, name: str, value: str) -> None:
-    """Change a setting during a promotion. The previous value in postgresql.auto.conf is kept for `put_back`."""
+    """Change a setting during a promotion. Its old value in postgresql.auto.conf is kept for `restore_overrides`."""
     assert name in _OVERRIDDEN
     found = _auto_conf(connection)
     if _BACKUP_PREFIX + name not in found:
@@ -327,7 +327,7 @@ def override(connection: BoundedConnection, name: str, value: str) -> None:
     connection.execute("SELECT pg_reload_conf()")
 
 
-def put_back(connection: BoundedConnection) -> None:
+def restore_overrides(connection: BoundedConnection) -> None:
     """Undo every `override`, including those of a haop that was killed."""
     found = _auto_conf(connection)
     kept = {name: before for name in _OVERRIDDEN if (before := found.get(_BACKUP_PREFIX + name)) is not None}

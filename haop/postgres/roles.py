@@ -120,7 +120,7 @@ def ensure_database(connection: BoundedConnection, name: str, owner: str, monito
 
 
 @dataclass(frozen=True, slots=True)
-class Hindrance:
+class LoginLimits:
     """Limits that stop one of haop's roles from connecting, now or later."""
 
     role: str
@@ -138,15 +138,15 @@ def is_read_only(endpoint: Endpoint, application: Login) -> bool:
         return row is not None and row[0] == "on"
 
 
-def hindrances(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[Hindrance, ...]:
+def login_limits(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[LoginLimits, ...]:
     """The limits that ALTER ROLE has set for these roles and the replication role; missing roles are skipped."""
     found = connection.execute(query("hindrances"), {"replicating": replicating, "roles": [*roles, replicating]})
-    return tuple(Hindrance(role, tuple(limits)) for role, limits in found)
+    return tuple(LoginLimits(role, tuple(limits)) for role, limits in found)
 
 
-def free(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[str, ...]:
+def remove_login_limits(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[str, ...]:
     """Remove these limits; returns a text for each role that had any."""
-    found = hindrances(connection, replicating, roles)
+    found = login_limits(connection, replicating, roles)
     for each in found:
         rights = "LOGIN REPLICATION" if each.role == replicating else "LOGIN"
         statement = sql.SQL("ALTER ROLE {} {} CONNECTION LIMIT -1 VALID UNTIL 'infinity'")

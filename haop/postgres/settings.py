@@ -89,31 +89,31 @@ def _values(endpoint: Endpoint, login: Login) -> Mapping[str, str]:
         return dict(connection.execute(_NEW_SESSION))
 
 
-def followed_by(conninfo: str, user: str) -> str | None:
+def with_user(conninfo: str, user: str) -> str | None:
     """The same connection string with another role; None if it already has that role.
 
-    >>> followed_by("host=a user=replicator", "follower")
+    >>> with_user("host=a user=replicator", "follower")
     'user=follower host=a'
-    >>> followed_by("host=a user=replicator", "replicator")
+    >>> with_user("host=a user=replicator", "replicator")
     """
     parameters = conninfo_to_dict(conninfo)
     return None if parameters.get("user", user) == user else make_conninfo("", **{**parameters, "user": user})
 
 
-def pointed_at(conninfo: str, place: Endpoint) -> str:
+def with_endpoint(conninfo: str, endpoint: Endpoint) -> str:
     """The same connection string with another server.
 
-    >>> pointed_at("host=a port=1 user=replicator", Endpoint("b", 2))
+    >>> with_endpoint("host=a port=1 user=replicator", Endpoint("b", 2))
     'host=b port=2 user=replicator'
     """
     parameters = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"host", "port"}}
-    return make_conninfo("", host=place.host, port=place.port, **parameters)
+    return make_conninfo("", host=endpoint.host, port=endpoint.port, **parameters)
 
 
-def place(conninfo: str) -> Endpoint | None:
+def endpoint_in(conninfo: str) -> Endpoint | None:
     """The server in a connection string; None if it names none or several.
 
-    >>> place("host=a port=1 user=replicator"), place("user=replicator"), place("no conninfo")
+    >>> endpoint_in("host=a port=1 user=replicator"), endpoint_in("user=replicator"), endpoint_in("no conninfo")
     (Endpoint(host='a', port=1), None, None)
     """
     try:
@@ -130,4 +130,4 @@ def upstream_in(settings: str) -> Endpoint | None:
     Endpoint(host='a', port=1)
     """
     found = re.findall(r"(?m)^primary_conninfo\s*=\s*'((?:[^']|'')*)'", settings)
-    return place(found[-1].replace("''", "'")) if found else None
+    return endpoint_in(found[-1].replace("''", "'")) if found else None

@@ -42,7 +42,7 @@ class UnreadableWalError(HaopError):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Layout:
+class WalLayout:
     """The system identifier of the WAL, its timelines, and the sizes of its segments and pages."""
 
     system: int  # the system identifier
@@ -55,7 +55,7 @@ class Layout:
         """The file name of a segment. Its timeline is the newest one that started before the segment's end.
 
         >>> forks = (Fork(timeline=1, at=Lsn(0x1000028)),)
-        >>> Layout(system=1, segment=2**24, page=8192, timeline=2, forks=forks).name(1)
+        >>> WalLayout(system=1, segment=2**24, page=8192, timeline=2, forks=forks).name(1)
         '000000020000000000000001'
         """
         timeline = self.timeline
@@ -96,7 +96,7 @@ class _Page:
 class Wal:
     """The WAL of a stopped server."""
 
-    def __init__(self, source: Source, layout: Layout) -> None:
+    def __init__(self, source: Source, layout: WalLayout) -> None:
         self._source = source
         self._layout = layout
 
@@ -104,7 +104,7 @@ class Wal:
         """The end of the last complete record, as a server reports it after replay; it may lie after damaged WAL.
 
         Only page headers are checked on the way; records are read only on the last page. If a record in between is
-        damaged, replay stops before this end: see `goes_on`.
+        damaged, replay stops before this end: see `has_record_at`.
 
         Args:
             received: the position up to which another server has received this WAL; it may lie within a record.
@@ -163,7 +163,7 @@ class Wal:
                         break
         return None
 
-    def goes_on(self, at: Lsn) -> bool:
+    def has_record_at(self, at: Lsn) -> bool:
         """Whether a complete record begins at a position where another one has ended."""
         return self._record_begins(at.position, 0)
 

@@ -19,10 +19,10 @@ _PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "mo
 _SHARED_FIELDS = ("action", "outcome", "node", "duration_seconds", "detail")
 
 
-class Outcome:
+class AuditOutcome:
     """The outcome and detail that an operation sets for its audit line."""
 
-    word = "done"
+    status = "done"
     detail: str | None = None
 
 
@@ -43,35 +43,35 @@ def record(
 @contextmanager
 def audited(
     project: Project, action: str, *, node: str | None = None, clock: Clock = SYSTEM_CLOCK
-) -> Iterator[Outcome]:
+) -> Iterator[AuditOutcome]:
     """Record the action with its outcome and duration. A refused action changed nothing and is not recorded."""
-    begun, outcome = clock.monotonic(), Outcome()
+    begun, outcome = clock.monotonic(), AuditOutcome()
     if action == "down" and project.spec.hosts:  # afterwards etcd is stopped and cannot store the event
         record(project, action, "etcd stops, too", outcome="begun", clock=clock)
     try:
         yield outcome
     except Refused:
-        outcome.word = ""
+        outcome.status = ""
         raise
     except HaopError as error:
-        outcome.word, outcome.detail = "failed", error.message
+        outcome.status, outcome.detail = "failed", error.message
         raise
     except KeyboardInterrupt:
-        outcome.word = "interrupted"
+        outcome.status = "interrupted"
         raise
     except OSError as error:
-        outcome.word, outcome.detail = "failed", error.strerror
+        outcome.status, outcome.detail = "failed", error.strerror
         raise
     except BaseException:  # without its message, which may contain anything
-        outcome.word, outcome.detail = "failed", "bug in haop: see the traceback in the terminal"
+        outcome.status, outcome.detail = "failed", "bug in haop: see the traceback in the terminal"
         raise
     finally:
-        if outcome.word:
+        if outcome.status:
             # If the disk is full, the operator must see the operation's own error.
-            with suppress(OSError) if outcome.word != "done" else nullcontext():
+            with suppress(OSError) if outcome.status != "done" else nullcontext():
                 project.record(
                     action,
-                    outcome.word,
+                    outcome.status,
                     at=clock.now(),
                     node=node,
                     duration_seconds=clock.monotonic() - begun,
@@ -99,7 +99,7 @@ def share(project: Project) -> None:
         client.append_journal(client.members(project.spec), project.tls, _etcd_prefix(project), documents, oldest)
 
 
-def of_others(project: Project) -> list[Event]:
+def remote_events(project: Project) -> list[Event]:
     """The events in etcd that the project's audit trail does not have; none on one machine.
 
     Raises:

@@ -61,7 +61,7 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
     return path.read_text(encoding="utf-8"), key_path.read_text(encoding="utf-8")
 
 
-def issue_nameless(folder: Path, client: str) -> None:
+def issue_client(folder: Path, client: str) -> None:
     """Write the certificate and key of a client, if they are missing. It names no address, so it is valid from any."""
     path, key_path, issuer = folder / f"{client}.crt", folder / f"{client}.key", _read(folder / "ca.crt")
     if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _is_current(_read(path), issuer)):
@@ -74,7 +74,7 @@ def issue_nameless(folder: Path, client: str) -> None:
         _write(path, builder.sign(issuer_key, hashes.SHA256()))
 
 
-def end(content: bytes) -> datetime:
+def expiry(content: bytes) -> datetime:
     """The expiry time of a DER certificate.
 
     Raises:

@@ -13,7 +13,7 @@ from haop.model.service import Endpoint
 from haop.project import STATE, Project
 from haop.system import state_file
 
-ELSEWHERE = "elsewhere"  # the node name that stands for the source cluster's primary
+SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's primary
 _DEPARTURE, _ARRIVAL = "moved.json", "arriving.json"
 _ALLOWED = {"move", "down", "logs", "events"}  # commands that still work on a moved cluster or an unfinished copy
 
@@ -36,7 +36,7 @@ class Arrival:
     port: int
 
 
-def leave(project: Project, departure: Departure | None) -> None:
+def set_departure(project: Project, departure: Departure | None) -> None:
     """Record that the cluster has moved, so that commands refuse to start it; None removes the record."""
     _write(project, _DEPARTURE, departure)
 
@@ -47,7 +47,7 @@ def departure(project: Project) -> Departure | None:
     return Departure(**found) if found else None
 
 
-def arrive(project: Project, arrival: Arrival | None) -> None:
+def set_arrival(project: Project, arrival: Arrival | None) -> None:
     """Record that the cluster is a copy of another one; None removes the record."""
     _write(project, _ARRIVAL, arrival)
 
@@ -64,7 +64,7 @@ def source(project: Project) -> Endpoint | None:
     return Endpoint(found.host, found.port) if found else None
 
 
-def require_here(project: Project, command: str) -> None:
+def require_not_moved(project: Project, command: str) -> None:
     """Refuse a command that would start a moved cluster, or that is meant for its successor.
 
     Raises:

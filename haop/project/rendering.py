@@ -28,12 +28,12 @@ def locale(postgres: int) -> str:
     return _LOCALE_BUILTIN if postgres >= 17 else _LOCALE_OLDER
 
 
-def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
+def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
     """The files of `stack/` that every runtime needs, as file name to content.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
-        places: the address of each node for its peers.
+        endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
     sidecar_files = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
@@ -43,7 +43,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
-        "nodes": [{"name": name, "host": place.host, "port": place.port} for name, place in places.items()],
+        "nodes": [{"name": name, "host": endpoint.host, "port": endpoint.port} for name, endpoint in endpoints.items()],
         "most_nodes": NODES_AT_MOST,
         "locale": locale(spec.postgres),
         "networks": networks,
@@ -58,7 +58,7 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
         "adopted": list(spec.adopted),
-        "session": settings.options(settings.own(spec.postgres)),
+        "session": settings.options(settings.session_settings(spec.postgres)),
         "log_bytes": spec.local.log_bytes,
         "log_files": spec.local.log_files,
     }
@@ -66,14 +66,17 @@ def stack(spec: ClusterSpec, places: Mapping[str, Endpoint], networks: Sequence[
 
 
 def compose(
-    spec: ClusterSpec, services: Mapping[str, Service], places: Mapping[str, Endpoint], environment: Mapping[str, str]
+    spec: ClusterSpec,
+    services: Mapping[str, Service],
+    endpoints: Mapping[str, Endpoint],
+    environment: Mapping[str, str],
 ) -> dict[str, str]:
     """The files of `stack/` that only a Compose stack has.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
         services: the nodes and the sidecars. Only the names of their secrets are used.
-        places: the address of each node for its peers.
+        endpoints: the address of each node for its peers.
         environment: variables of every node's container.
     """
     nodes = [service for service in services.values() if service.kind is Kind.NODE]
@@ -85,8 +88,8 @@ def compose(
         "node": nodes[0],
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
-        "places": places,
-        "session": settings.options(settings.own(spec.postgres)),
+        "places": endpoints,
+        "session": settings.options(settings.session_settings(spec.postgres)),
         "database": spec.database,
         "owner": spec.owner,
         "own_parameters": sorted(OWN_PARAMETERS),
@@ -100,15 +103,15 @@ def compose(
     return {**_rendered(names, values), **texts}
 
 
-def hosts(spec: ClusterSpec, placed: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
+def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
     """The files of `stack/` for a cluster over several machines: a Compose file for each, and images' folders.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
-        placed: the services of each host.
+        by_host: the services of each host.
     """
     template, files = _environment().get_template("hosts/host.yaml.j2"), {}
-    for host, services in placed.items():
+    for host, services in by_host.items():
         values = {"cluster": spec.name, "host": host, "compose": spec.compose, "services": list(services.values())}
         values["mount"] = layout(spec.postgres).mount
         files[f"{host}.yaml"] = template.render(values)
@@ -131,7 +134,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
         "owner": spec.owner,
         "confirming": "",
         "patroni": True,
-        "session": settings.options(settings.own(spec.postgres)),
+        "session": settings.options(settings.session_settings(spec.postgres)),
         "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
     }
     files = _rendered(["initdb.sh", "new_cluster.sh", "init_scripts.sh"], {**values, **more})

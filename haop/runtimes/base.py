@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError
-from haop.model.service import Ending, Endpoint, Exit, LogLine, Service, ServiceState
+from haop.model.service import Endpoint, Exit, LastExit, LogLine, Service, ServiceState
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -172,7 +172,7 @@ class Runtime(Protocol):
         """The files of `stack/` that only this runtime needs; calls `services` only if the files describe them."""
         return {}
 
-    def endings(self) -> Sequence[Ending]:
+    def endings(self) -> Sequence[LastExit]:
         """The last unexpected exit of each service, as far as the runtime knows it."""
         return ()
 

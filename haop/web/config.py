@@ -12,7 +12,7 @@ from haop.errors import BadConfiguration
 from haop.model.config.drills import PagesSpec
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sections import FOLDER, IMAGE
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table
 from haop.model.service import HealthCheck, Service, Volume
 from haop.pooler.config import PORT as POOLER_PORT
@@ -56,15 +56,15 @@ class Web(Sidecar):
         if not given:
             return None
         environment = table.table("environment", required=False)
-        port = table.whole("port", at_least=1, at_most=65535, default=8000)
-        image = table.shaped("image", IMAGE, "the name of an image such as postgres:17")
-        build = table.shaped("build", FOLDER, "a folder relative to that of haop.toml")
+        port = table.integer("port", at_least=1, at_most=65535, default=8000)
+        image = table.matching("image", IMAGE, "the name of an image such as postgres:17")
+        build = table.matching("build", FOLDER, "a folder relative to that of haop.toml")
         known = _DEMO if not (image or build) else {}
         made = cls(
             image=image,
             build=build,
             port=port,
-            listens_on=table.whole("listens_on", at_least=1, at_most=65535, default=port),
+            listens_on=table.integer("listens_on", at_least=1, at_most=65535, default=port),
             command=table.texts("command"),
             passwords=Passwords(table.choice("secrets", tuple(map(str, Passwords)), "files")),
             environment=_environment(environment),
@@ -92,17 +92,17 @@ class Web(Sidecar):
         """Whether `secrets = "env"` puts passwords into its environment."""
         return self.passwords is Passwords.ENV
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The application gets its database URLs in files or in environment variables."""
-        if missing := sorted(self._required_variables() - around.secrets.keys()):
+        if missing := sorted(self._required_variables() - context.secrets.keys()):
             raise BadConfiguration(
                 f".env: {missing[0]} is missing, but [web.environment] in haop.toml uses it",
                 hint=f"add {missing[0]}=... to .env",
             )
-        files = {PurePosixPath("ca.crt"): around.authority}
+        files = {PurePosixPath("ca.crt"): context.authority}
         environment = {"PORT": str(self.listens_on)}
-        for variable, (scheme, user, key, rest) in _urls(around).items():
-            password = around.secrets[key]
+        for variable, (scheme, user, key, rest) in _urls(context).items():
+            password = context.secrets[key]
             environment[variable] = f"{scheme}://{user + '@' if user else ''}{rest}"
             if self.shows_passwords:
                 if quote(password, safe="") != password:
@@ -157,20 +157,22 @@ def _environment(table: Table) -> dict[str, str]:
     return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in table.values.items()}
 
 
-def _urls(around: Surroundings) -> Mapping[str, tuple[str, str, str, str]]:
+def _urls(context: SidecarContext) -> Mapping[str, tuple[str, str, str, str]]:
     """Each URL variable with scheme, user, key of the password, and the rest. Clients find the primary themselves."""
-    hosts = ",".join(f"{node}:5432" for node in around.nodes)
+    hosts = ",".join(f"{node}:5432" for node in context.nodes)
 
     def url(addresses: str, session_attrs: str, extra_timeout: int = 0) -> tuple[str, str, str, str]:
         tls = f"sslmode=verify-full&sslrootcert={_RUN}/ca.crt"
         options = f"connect_timeout={3 + extra_timeout}&{tls}&target_session_attrs={session_attrs}"
-        rest = f"{addresses}/{around.database}?{options}"
-        return "postgresql", around.owner, "DATABASE_PASSWORD", rest
+        rest = f"{addresses}/{context.database}?{options}"
+        return "postgresql", context.owner, "DATABASE_PASSWORD", rest
 
     urls = {"DATABASE_URL": url(hosts, "read-write"), "DATABASE_READ_URL": url(hosts, "prefer-standby")}
-    if isinstance(pooler := around.beside.get(Pooler.name), Pooler):
+    if isinstance(pooler := context.sidecars.get(Pooler.name), Pooler):
         urls["DATABASE_URL"] = url(f"{Pooler.name}:{POOLER_PORT}", "any", pooler.longest_wait_seconds)
-    return urls | ({"REDIS_URL": ("redis", "", "REDIS_PASSWORD", "redis:6379/0")} if "redis" in around.beside else {})
+    return urls | (
+        {"REDIS_URL": ("redis", "", "REDIS_PASSWORD", "redis:6379/0")} if "redis" in context.sidecars else {}
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -190,8 +192,8 @@ class Redis(Sidecar):
         """The sidecar, unless `enabled = false`."""
         enabled = table.flag("enabled", default=True)
         made = cls(
-            image=table.shaped("image", IMAGE, "the name of an image such as postgres:17") or "redis:7",
-            port=table.whole("port", at_least=1, at_most=65535, default=PORT),
+            image=table.matching("image", IMAGE, "the name of an image such as postgres:17") or "redis:7",
+            port=table.integer("port", at_least=1, at_most=65535, default=PORT),
         )
         table.close()
         return made if enabled else None
@@ -201,7 +203,7 @@ class Redis(Sidecar):
         """With Redis's default port, or the next free one."""
         return cls(port=free_port(PORT))
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The password is in a file that only Redis can read."""
         return Service(
             name=self.name,
@@ -210,7 +212,7 @@ class Redis(Sidecar):
             script="redis.sh",
             port=self.port,
             listens_on=PORT,
-            secrets={PurePosixPath("password"): f"{around.secrets['REDIS_PASSWORD']}\n"},
+            secrets={PurePosixPath("password"): f"{context.secrets['REDIS_PASSWORD']}\n"},
             volume=Volume(target="/data"),
             health=HealthCheck(script="redis.sh", arguments=("health",), timeout="3s"),
         )

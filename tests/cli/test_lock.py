@@ -118,7 +118,7 @@ def test_lock_of_a_killed_command_is_released_and_not_inherited(haop: Haop, shop
         assert haop("-C", "shop", "down").code == 2
         other.kill()
         other.wait()
-        left = locks._read(shop.project.state / "lock")
+        left = locks._read_holder(shop.project.state / "lock")
         assert left
         assert left.pid == other.pid
         assert haop("-C", "shop", "down").code == 0
@@ -128,10 +128,10 @@ def test_lock_is_reentrant(shop: Cluster) -> None:
     with locks.held(shop.project, "demo"):
         with locks.held(shop.project, "up"):
             pass
-        found = locks._read(shop.project.state / "lock")
+        found = locks._read_holder(shop.project.state / "lock")
         assert found
         assert (found.command, found.pid) == ("demo", os.getpid())
-    assert locks._read(shop.project.state / "lock") is None
+    assert locks._read_holder(shop.project.state / "lock") is None
 
 
 def test_lock_is_exclusive_under_contention(shop: Cluster) -> None:

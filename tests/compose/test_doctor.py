@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from haop.doctor.examination import examine
-from haop.model.diagnosis import Outcome
+from haop.model.diagnosis import CheckOutcome
 from haop.project import load
 from tests import support
 from tests.compose import stacks
@@ -48,4 +48,4 @@ def test_doctor_finds_misconfigured_containers(folder: Path) -> None:
         assert "stack-edited" not in {finding.code for finding in again.findings}
         # The doctor only inspects: it has not created the container of web.
         assert f"{name}-web-1" not in stacks.docker("ps", "--all", "--format", "{{.Names}}")
-        assert any("web has no container" in d.gaps for d in again.ended(Outcome.NOT_EXAMINED))
+        assert any("web has no container" in d.gaps for d in again.ended(CheckOutcome.NOT_EXAMINED))

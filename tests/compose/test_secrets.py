@@ -20,7 +20,7 @@ from haop.errors import HaopError
 from haop.model.config.spec import NODES_AT_LEAST, NODES_AT_MOST
 from haop.operations import render
 from haop.operations.init import InitOptions, initialise
-from haop.postgres.connection import first_response
+from haop.postgres.connection import probe_startup
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -314,9 +314,9 @@ def test_client_without_tls_is_refused_with_require_tls(shop: Cluster) -> None:
             sslmode="disable",
         )
     # The readiness probe works without TLS.
-    word = first_response(endpoint, login.user, login.database)
+    word = probe_startup(endpoint, login.user, login.database)
     assert word
-    assert word.welcome
+    assert word.accepts_clients
 
 
 # --- Hardening

@@ -136,7 +136,7 @@ def test_short_query_is_not_cancelled(shop: Cluster) -> None:
                 support.sql(shop, standby, f"SELECT pg_terminate_backend({pid}, 10000)")
                 super().sleep(seconds)
 
-        assert replication.release(link, QueryEndsDuringSleep()) == 0
+        assert replication.unblock_replay(link, QueryEndsDuringSleep()) == 0
 
 
 def test_salvaged_wal_is_replayed_despite_pause_and_delay(shop: Cluster) -> None:

@@ -234,7 +234,7 @@ def test_damaged_wal_is_reported_as_missing(
     old, standby = diverge(shop)
     received = shop.engine.observe().standbys[0].server.wal_end
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
-        at = replication.advance(link)
+        at = replication.standby_position(link)
     whole = Wal(
         _source(support.streaming(shop).data, old), _layout(support.streaming(shop).data, old, at.timeline, at)
     ).end(received)

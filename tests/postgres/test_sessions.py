@@ -17,8 +17,8 @@ def backend(cluster: Cluster) -> int:
 def test_session_is_reused_within_one_operation_by_one_step_at_a_time(shared: Cluster) -> None:
     members = support.streaming(shared)
     assert backend(shared) != backend(shared)
-    with members.sessions.kept():
-        with members.sessions.kept():
+    with members.sessions.reusing():
+        with members.sessions.reusing():
             first = backend(shared)
         assert backend(shared) == first
         with members.connected("db1"):
@@ -30,7 +30,7 @@ def test_session_is_reused_within_one_operation_by_one_step_at_a_time(shared: Cl
 
 def test_terminated_or_failed_session_is_replaced(shared: Cluster) -> None:
     members = support.streaming(shared)
-    with members.sessions.kept():
+    with members.sessions.reusing():
         first = backend(shared)
         support.sql(shared, "db1", f"SELECT pg_terminate_backend({first}, 30000)")
         assert (second := backend(shared)) != first
@@ -52,7 +52,7 @@ def test_spare_session_is_kept_for_next_operation(shared: Cluster, monkeypatch: 
     [spare] = prepare_spare(shared)
     assert backend(shared) != spare
     assert prepare_spare(shared) == []
-    with support.streaming(shared).sessions.kept():
+    with support.streaming(shared).sessions.reusing():
         assert backend(shared) == spare
 
 
@@ -65,5 +65,5 @@ def test_stale_spare_session_is_not_used(shared: Cluster, monkeypatch: pytest.Mo
         members.sessions.release(shared.runtime.endpoint("db1"))
     else:
         monkeypatch.setattr(connection, "_SPARE_SECONDS", 0.0)
-    with members.sessions.kept():
+    with members.sessions.reusing():
         assert backend(shared) != spare

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from haop.model.lsn import Lsn
-from haop.postgres.wal import Layout, Wal
+from haop.postgres.wal import Wal, WalLayout
 from tests import support
 from tests.postgres.test_wal import PAGE, SEGMENT, Server, reader
 from tests.shell import BACKUP, NODE, call
@@ -17,7 +17,7 @@ from tests.shell import BACKUP, NODE, call
 class Written:
     """Three segments: short records and a switch; short records and a long one; its rest and short records."""
 
-    layout: Layout
+    layout: WalLayout
     programs: Path
     content: bytes  # from `base` on
     base: int

@@ -16,7 +16,7 @@ import pytest
 
 from haop.model.lsn import Lsn
 from haop.postgres import control
-from haop.postgres.wal import Layout, UnreadableWalError, Wal, crc32c
+from haop.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
 from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support
@@ -60,9 +60,9 @@ class Server:
     def connect(self) -> "psycopg.Connection[tuple[object, ...]]":
         return psycopg.connect(host="127.0.0.1", port=self.port, user="postgres", dbname="postgres", autocommit=True)
 
-    def layout(self) -> Layout:
+    def layout(self) -> WalLayout:
         head = (self.data / control.PATH).read_bytes()
-        return Layout(system=int.from_bytes(head[:8], "little"), segment=SEGMENT, page=PAGE, timeline=1)
+        return WalLayout(system=int.from_bytes(head[:8], "little"), segment=SEGMENT, page=PAGE, timeline=1)
 
     def waldump_ends(self, wal: Path, start: Lsn) -> Lsn:
         """The end of the last record that pg_waldump finds from `start` on; `start` if it finds none."""
@@ -142,7 +142,7 @@ def test_checksum_is_crc32c() -> None:
     assert crc32c(b"") == 0
 
 
-def is_written(wal: Path, layout: Layout, at: Lsn) -> bool:
+def is_written(wal: Path, layout: WalLayout, at: Lsn) -> bool:
     """Whether the page was written. After a switch, a crash may leave the segment's rest unwritten and unsent."""
     page = at.position // PAGE * PAGE
     content = (wal / layout.name(at.position // SEGMENT)).read_bytes()
@@ -158,8 +158,8 @@ def test_wal_end_matches_pg_waldump_from_any_start(killed: tuple[Server, list[Ls
     anywhere = (Lsn(random.randrange(positions[0].position, last.position)) for _ in range(30))
     for start in [last, *positions, *(at for at in anywhere if is_written(wal, server.layout(), at))]:
         assert found.end(start) == last, f"from {start}"
-    assert not found.goes_on(last)
-    assert all(found.goes_on(at) for at in positions if at < last)
+    assert not found.has_record_at(last)
+    assert all(found.has_record_at(at) for at in positions if at < last)
 
 
 @pytest.mark.soak
@@ -206,7 +206,7 @@ def test_old_record_in_recycled_segment_is_ignored(killed: tuple[Server, list[Ls
         recycled = (wal / layout.name(positions[0].position // SEGMENT)).read_bytes()
         old = recycled[positions[0].position % SEGMENT :]
         old = old[: -(-int.from_bytes(old[:4], "little") // 8) * 8]
-        assert Wal(reader(wal), layout).goes_on(positions[0]), "it is a whole record"
+        assert Wal(reader(wal), layout).has_record_at(positions[0]), "it is a whole record"
         at = next(first_record_positions(wal, layout, positions, torn=where == "behind a torn record"))
         path = wal / layout.name(at // SEGMENT)
         content = path.read_bytes()[: at % SEGMENT]
@@ -221,7 +221,7 @@ def test_old_record_in_recycled_segment_is_ignored(killed: tuple[Server, list[Ls
         assert Wal(reader(wal), layout).end(start) == end
 
 
-def first_record_positions(wal: Path, layout: Layout, positions: list[Lsn], *, torn: bool) -> Iterator[int]:
+def first_record_positions(wal: Path, layout: WalLayout, positions: list[Lsn], *, torn: bool) -> Iterator[int]:
     """Positions of the first record on a page: after a continued record, or after a segment header."""
     for number in range(positions[0].position // SEGMENT + 2, positions[-1].position // SEGMENT):
         content = (wal / layout.name(number)).read_bytes()
@@ -271,7 +271,7 @@ def test_wal_beyond_damage_is_found(killed: tuple[Server, list[Lsn]], damage: Ca
                 path.write_bytes(left)
             found, end = Wal(reader(wal), layout), server.waldump_ends(wal, start)
             assert found.end(start) == last, f"damaged at {Lsn(where)}, from {start}"
-            assert end == last or not found.goes_on(end)  # or the damage hit the padding after a segment switch
+            assert end == last or not found.has_record_at(end)  # or the damage hit the padding after a segment switch
             path.write_bytes(content)
 
 
@@ -353,6 +353,6 @@ def test_segment_names_follow_timeline_history() -> None:
     from haop.model.server import Fork
 
     forks = (Fork(timeline=1, at=Lsn(5 * SEGMENT + 40)), Fork(timeline=2, at=Lsn(7 * SEGMENT)))
-    layout = Layout(system=1, segment=SEGMENT, page=PAGE, timeline=3, forks=forks)
+    layout = WalLayout(system=1, segment=SEGMENT, page=PAGE, timeline=3, forks=forks)
     names = [name[:8] + name[-2:] for name in layout.names(Lsn(4 * SEGMENT), Lsn(8 * SEGMENT + 1))]
     assert names == ["0000000104", "0000000205", "0000000206", "0000000307", "0000000308"]

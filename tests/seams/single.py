@@ -57,7 +57,7 @@ class Single:
         place, service = self.runtime.endpoint(name), self.runtime.state(name)
         try:
             with connected(place, replace(self.accounts.admin, ca=None)) as session:
-                server = observe.ask(session)
+                server = observe.server_state(session)
         except ConnectionFailed as error:
             return Unreachable(name=name, endpoint=place, service=service, reason=error.message)
         return Reachable(name=name, endpoint=place, service=service, server=server)

@@ -9,7 +9,7 @@ from haop.check.application import judge
 from haop.check.results import Outcome
 from haop.drills.ledger import Ledger, Page, WriteTarget
 from haop.drills.report import Application, measure_pages
-from haop.model.config.drills import usable
+from haop.model.config.drills import is_valid_url
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from tests.observed import NOW, cluster, primary, standby
@@ -169,4 +169,4 @@ def test_health_report_is_compared_with_cluster_status(
     ],
 )  # fmt: skip
 def test_url_validation(url: str, path: bool, expected: bool) -> None:
-    assert usable(url, path=path) is expected
+    assert is_valid_url(url, path=path) is expected

@@ -107,13 +107,13 @@ SITUATIONS = [
     ),
     row(
         "standby does not connect while its replay is paused",
-        cluster(primary("db1"), standby("db2", receiver=None, replay_awaits="RecoveryPause")),
+        cluster(primary("db1"), standby("db2", receiver=None, replay_wait_event="RecoveryPause")),
         DEGRADED,
         "error not-streaming db2",
     ),
     row(
         "standby does not connect while it replays late on purpose",
-        cluster(primary("db1"), standby("db2", receiver=None, replay_awaits="RecoveryApplyDelay", delay="1h")),
+        cluster(primary("db1"), standby("db2", receiver=None, replay_wait_event="RecoveryApplyDelay", delay="1h")),
         DEGRADED,
         "warning not-streaming db2",
     ),

@@ -16,7 +16,7 @@ from haop.check.results import (
     judge_role,
     judge_tables,
 )
-from haop.model.diagnosis import Rule, judge_rules
+from haop.model.diagnosis import HbaRule, hba_problems
 from haop.model.lsn import Lsn
 from tests.observed import NOW
 
@@ -93,8 +93,8 @@ def test_superuser_is_reported_without_listing_its_databases() -> None:
     assert judge_role("replicator", facts) == ("lacks REPLICATION", "SUPERUSER")
 
 
-def line(number: int, method: str, kind: str = "host", error: str | None = None) -> Rule:
-    return Rule(
+def line(number: int, method: str, kind: str = "host", error: str | None = None) -> HbaRule:
+    return HbaRule(
         line=number, kind=kind, databases=("all",), address="", method=method, error=error, text=f"{kind} all all all"
     )
 
@@ -102,9 +102,9 @@ def line(number: int, method: str, kind: str = "host", error: str | None = None)
 @pytest.mark.parametrize("method", ["trust", "password", "md5", "peer", "ident", "cert", "ldap", ""])
 def test_hba_accepts_only_scram_and_reject(method: str) -> None:
     good = [line(1, "scram-sha-256"), line(2, "reject"), line(3, "peer", kind="local")]
-    assert judge_rules(good) == ()
-    assert judge_rules([*good, line(4, method)]) == (f"line 4: host all all all {method}".rstrip(),)
+    assert hba_problems(good) == ()
+    assert hba_problems([*good, line(4, method)]) == (f"line 4: host all all all {method}".rstrip(),)
 
 
 def test_invalid_hba_line_is_reported() -> None:
-    assert judge_rules([line(9, "", error="invalid")]) == ("line 9: invalid",)
+    assert hba_problems([line(9, "", error="invalid")]) == ("line 9: invalid",)

@@ -21,17 +21,17 @@ from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec
 from haop.model.diagnosis import (
-    ContainerSeen,
+    CheckOutcome,
+    ContainerFacts,
     Diagnosis,
+    DiskFacts,
+    EtcdMemberFacts,
     Gap,
-    MachineSeen,
-    MountSeen,
-    Outcome,
-    OutlookSeen,
-    PlaceSeen,
-    Rule,
-    ServerSeen,
-    VoterSeen,
+    HbaRule,
+    HostFacts,
+    MachineFacts,
+    MountFacts,
+    ServerFacts,
 )
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
@@ -104,8 +104,8 @@ VERIFIERS = {
 }
 
 
-def rule(line: int, databases: str, address: str = "samenet", method: str = "scram-sha-256") -> Rule:
-    return Rule(line=line, kind="host", databases=(databases,), address=address, method=method, error=None, text="")
+def rule(line: int, databases: str, address: str = "samenet", method: str = "scram-sha-256") -> HbaRule:
+    return HbaRule(line=line, kind="host", databases=(databases,), address=address, method=method, error=None, text="")
 
 
 def healthy_facts(runtime: str) -> Facts:
@@ -118,7 +118,7 @@ def healthy_facts(runtime: str) -> Facts:
     )
     if runtime == "hosts":
         spec = replace(spec, durability=Durability.SYNC, nodes=(*spec.nodes, NodeSpec("db3", 5434)))
-    server = ServerSeen(
+    server = ServerFacts(
         in_recovery=False,
         settings=SETTINGS,
         verifiers=VERIFIERS,
@@ -126,9 +126,9 @@ def healthy_facts(runtime: str) -> Facts:
         databases={"shop": "shop", "postgres": "postgres"},
         slots=(slot("db2"),),
     )
-    voter = VoterSeen(version="3.6.14", fsync_seconds=0.002)
-    outlook = OutlookSeen(trips={"db2:5432": 0.001}, closed={}, packages={"libc6": "2.36"})
-    container = ContainerSeen(
+    voter = EtcdMemberFacts(version="3.6.14", fsync_seconds=0.002)
+    outlook = HostFacts(round_trips={"db2:5432": 0.001}, closed={}, packages={"libc6": "2.36"})
+    container = ContainerFacts(
         running=True,
         restart="unless-stopped",
         fence="",
@@ -139,17 +139,17 @@ def healthy_facts(runtime: str) -> Facts:
         leaking=(),
         outdated=False,
         memory_bytes=0,
-        mounts=(MountSeen(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
+        mounts=(MountFacts(kind="volume", source="shop_db1", target="/var/lib/postgresql"),),
         common_share=False,
     )
-    place = PlaceSeen(filesystem="/dev/vda", free_bytes=50 * GB, size_bytes=100 * GB, mode=0o700, owned=True)
+    place = DiskFacts(filesystem="/dev/vda", free_bytes=50 * GB, size_bytes=100 * GB, mode=0o700, owned=True)
     status = cluster(primary("db1"), standby("db2"))
     services = [*spec.sidecars, "db1", "db2"] if runtime == "compose" else []
     return Facts(
         spec=spec,
         project=ProjectFacts(env_mode=0o600, exposed=(), leaks=(), stack=StackFacts(), git=GitFacts(), refusal=None),
         secrets=SECRETS,
-        machine=MachineSeen(system="linux", memory_bytes=16 * GB, engine=28),
+        machine=MachineFacts(system="linux", memory_bytes=16 * GB, engine=28),
         assessment=Assessment(status, (), Health.HEALTHY, {}),
         servers={"db1": server, "db2": replace(server, in_recovery=True, slots=())},
         disks={"db1": place, "db2": place},
@@ -176,7 +176,7 @@ def certificate_expiry(server: str, days: int) -> Change:
 def voter(host: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
         seen = facts.etcd_members[host]
-        assert isinstance(seen, VoterSeen)
+        assert isinstance(seen, EtcdMemberFacts)
         return replace(facts, etcd_members={**facts.etcd_members, host: replace(seen, **values)})
 
     return change
@@ -192,7 +192,7 @@ def watchdog(name: str, state: str) -> Change:
 def outlook(node: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
         seen = facts.node_probes[node]
-        assert isinstance(seen, OutlookSeen)
+        assert isinstance(seen, HostFacts)
         return replace(facts, node_probes={**facts.node_probes, node: replace(seen, **values)})
 
     return change
@@ -228,7 +228,7 @@ def setting(name: str, **values: str) -> Change:
 def container(name: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
         seen = facts.containers[name]
-        assert isinstance(seen, ContainerSeen)
+        assert isinstance(seen, ContainerFacts)
         return replace(facts, containers={**facts.containers, name: replace(seen, **values)})
 
     return change
@@ -237,7 +237,7 @@ def container(name: str, **values: Any) -> Change:
 def place(name: str, **values: Any) -> Change:
     def change(facts: Facts) -> Facts:
         seen = facts.disks[name]
-        assert isinstance(seen, PlaceSeen)
+        assert isinstance(seen, DiskFacts)
         return replace(facts, disks={**facts.disks, name: replace(seen, **values)})
 
     return change
@@ -270,8 +270,8 @@ def all_stopped(facts: Facts) -> Facts:
 E, W, I = Severity.ERROR, Severity.WARNING, Severity.INFO  # noqa: E741 - short, for the table
 GONE = Gap("db2: stopped")
 LOCKED = Gap(f"db2: {reason(psycopg.OperationalError('password authentication failed'))}")
-anonymous = MountSeen(kind="volume", source="0" * 64, target="/var/lib/postgresql")
-folder = MountSeen(kind="bind", source="/Users/me/data", target="/var/lib/postgresql")
+anonymous = MountFacts(kind="volume", source="0" * 64, target="/var/lib/postgresql")
+folder = MountFacts(kind="bind", source="/Users/me/data", target="/var/lib/postgresql")
 
 # code, what is changed, severity, node, words of the message
 CASES: list[tuple[str, Change, Severity, str | None, str]] = [
@@ -289,7 +289,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ),
     (
         "application-superuser",
-        server("db1", powers={"shop": "a superuser", "dba": "a superuser"}),
+        server("db1", privileges={"shop": "a superuser", "dba": "a superuser"}),
         W,
         None,
         "role shop is a superuser",
@@ -415,7 +415,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("password-inspected", container("db1", leaking=("POSTGRES_PASSWORD",)), E, "db1", "POSTGRES_PASSWORD of db1"),
     ("container-outdated", container("web", outdated=True), I, "web", "older stack/compose.yaml"),
     ("etcd-slow", voter("h1", fsync_seconds=0.08), W, "h1", "waits 80 ms"),
-    ("hosts-far", outlook("db2", trips={"db1:5432": 0.08}), W, "db2", '80 ms; pace "lan" allows for 50 ms'),
+    ("hosts-far", outlook("db2", round_trips={"db1:5432": 0.08}), W, "db2", '80 ms; pace "lan" allows for 50 ms'),
     (
         "host-port-closed",
         outlook("db2", closed={"etcd-h1:2380": "timed out"}),
@@ -466,7 +466,7 @@ def test_each_check_detects_its_case(
     code: str, change: Change, severity: Severity, name: str | None, words: str
 ) -> None:
     diagnosis = examined(code, change)
-    assert diagnosis.outcome is Outcome.FOUND
+    assert diagnosis.outcome is CheckOutcome.FOUND
     hits = [finding for finding in diagnosis.findings if words in finding.message and finding.node == name]
     assert [(finding.code, finding.severity) for finding in hits[:1]] == [(code, severity)], diagnosis.findings
     assert hits[0].hint, "an operator must know what to do"
@@ -496,14 +496,14 @@ def test_adopted_anonymous_volume_passes_if_named_in_haop_toml() -> None:
     nodes = (NodeSpec("db1", 5432), NodeSpec("db2", 5433, volume=anonymous.source))
     change = both(spec(nodes=nodes), container("db2", mounts=(anonymous,)))
     for code in ("mount-wrong", "anonymous-volume"):
-        assert examined(code, change).outcome is Outcome.PASSED
+        assert examined(code, change).outcome is CheckOutcome.PASSED
 
 
 @pytest.mark.parametrize("runtime", ["local", "compose", "hosts"])
 def test_healthy_cluster_passes_every_check_of_its_runtime(runtime: str) -> None:
     examination = judge(healthy_facts(runtime))
     assert examination.findings == ()
-    assert {diagnosis.outcome for diagnosis in examination.diagnoses} == {Outcome.PASSED}
+    assert {diagnosis.outcome for diagnosis in examination.diagnoses} == {CheckOutcome.PASSED}
     expected = {check.code for check in REGISTRY if check.runtime in {None, runtime}}
     assert {diagnosis.code for diagnosis in examination.diagnoses} == expected
     assert doctor.exit_code(examination) == 0
@@ -530,21 +530,21 @@ def without_observations(facts: Facts) -> Facts:
 
 def test_unexamined_check_never_passes() -> None:
     examination = judge(without_observations(healthy_facts("compose")))
-    passed = {diagnosis.code for diagnosis in examination.ended(Outcome.PASSED)}
+    passed = {diagnosis.code for diagnosis in examination.ended(CheckOutcome.PASSED)}
     # These need only haop.toml, the mode of .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous"}
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
-    assert doctor.document(examination, ())["not_examined"] == len(examination.ended(Outcome.NOT_EXAMINED))
+    assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))
 
 
 def test_a_finding_on_one_node_does_not_hide_that_another_was_not_examined() -> None:
     silent: Change = lambda f: replace(f, servers={**f.servers, "db2": GONE})  # noqa: E731
     diagnosis = examined("not-durable", both(setting("db1", fsync="off"), silent))
-    assert diagnosis.outcome is Outcome.FOUND
+    assert diagnosis.outcome is CheckOutcome.FOUND
     assert diagnosis.gaps == ("db2: stopped",)
-    assert examined("not-durable", silent).outcome is Outcome.NOT_EXAMINED
+    assert examined("not-durable", silent).outcome is CheckOutcome.NOT_EXAMINED
 
 
 def test_a_finding_that_the_registry_does_not_know_yet_is_shown() -> None:
@@ -556,12 +556,12 @@ def test_a_finding_that_the_registry_does_not_know_yet_is_shown() -> None:
     "value", ["postgres://u@db1:5432,db2:5432/shop", "host=db1,db2 dbname=shop", "db1,db2", "https://db1.example.org/x"]
 )
 def test_multi_host_dsn_passes_the_single_host_check(value: str) -> None:
-    assert examined("single-host", application(environment={"A": value})).outcome is Outcome.PASSED
+    assert examined("single-host", application(environment={"A": value})).outcome is CheckOutcome.PASSED
 
 
 def test_password_inspected_passes_if_haop_toml_asks_for_variables() -> None:
     change = both(application(passwords=Passwords.ENV), container("web", leaking=("DATABASE_URL",)))
-    assert examined("password-inspected", change).outcome is Outcome.PASSED
+    assert examined("password-inspected", change).outcome is CheckOutcome.PASSED
 
 
 def test_exit_code_is_4_without_exactly_one_primary() -> None:

@@ -31,12 +31,12 @@ def spec(more=""):
     ('[patroni]\nallow = ["10.1.0.0/16", "10.0.0.1", "fd00::/8"]', ("samehost", *HOSTS, "10.1.0.0/16", "fd00::/8")),
 ])  # fmt: skip
 def test_only_a_file_without_allow_admits_every_address(more, networks):
-    assert admission.named(spec(more).hosts) == networks
+    assert admission.configured_networks(spec(more).hosts) == networks
 
 
 def test_host_names_are_not_put_into_pg_hba():
     places = ClusterSpec.from_toml(changed("hosts", address="h1.example") | {"patroni": {"allow": []}}).hosts
-    assert admission.named(places) == ("samehost", *HOSTS[1:])
+    assert admission.configured_networks(places) == ("samehost", *HOSTS[1:])
 
 
 def test_new_project_allows_no_other_network(tmp_path):
@@ -55,7 +55,7 @@ def test_new_project_allows_no_other_network(tmp_path):
     ([{"host 10.0.0.1": Entry(HOSTS, "former"), "host 10.0.0.9": ANA}], {}, {"host 10.0.0.1": Entry(HOSTS, "former")}),
 ], ids=["first", "second", "same", "moved", "host was off", "new password", "host removed"])  # fmt: skip
 def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
-    assert admission.current(admission.merged(lists, seen, spec().hosts, "now"), "now") == expected
+    assert admission.without_revoked(admission.merged(lists, seen, spec().hosts, "now"), "now") == expected
 
 
 def test_failed_ssh_call_removes_no_address():
@@ -65,7 +65,9 @@ def test_failed_ssh_call_removes_no_address():
 
 def test_former_address_is_removed_from_pg_hba():
     places, settings = spec("[patroni]\nallow = []").hosts, json.dumps({"postgresql": {"pg_hba": ["local"]}})
-    settings = admission.applied(admission.applied(settings, {"ana": ANA}, places), {"ana": BOB}, places)
+    settings = admission.apply_to_patroni_config(
+        admission.apply_to_patroni_config(settings, {"ana": ANA}, places), {"ana": BOB}, places
+    )
     first, *added = json.loads(settings)["postgresql"]["pg_hba"]
     assert (first, {line.split()[3] for line in added}) == ("local", {*BOB.networks})
 

@@ -13,7 +13,7 @@ from tests.observed import cluster, primary, standby, stopped
 HEALTHY = cluster(primary("db1"), standby("db2"), standby("db3"))
 STARTING = cluster(primary("db1"), standby("db2", receiver=None), standby("db3"))
 STOPPED = cluster(primary("db1"), stopped("db2"), standby("db3"))
-PAUSED = cluster(primary("db1"), standby("db2", receiver=None, replay_awaits="RecoveryPause"), standby("db3"))
+PAUSED = cluster(primary("db1"), standby("db2", receiver=None, replay_wait_event="RecoveryPause"), standby("db3"))
 
 
 @pytest.mark.parametrize(("status", "db2", "sync", "expected"), [

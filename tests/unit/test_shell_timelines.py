@@ -7,7 +7,7 @@ import pytest
 from haop.backup.repository import History
 from haop.model.lsn import Lsn
 from haop.postgres.observe import forks
-from haop.postgres.wal import Layout
+from haop.postgres.wal import WalLayout
 from tests.shell import BACKUP, NODE, call
 
 SEGMENT = 2**24
@@ -52,7 +52,7 @@ def test_segment_name(text: str, size: int) -> None:
     lsn = Lsn.parse(text)
     name = call(NODE, f"segment_name 26 {lsn.position}", size=size)
     assert name == lsn.segment(26, size)
-    assert name == Layout(system=1, segment=size, page=8192, timeline=26).name(lsn.position // size)
+    assert name == WalLayout(system=1, segment=size, page=8192, timeline=26).name(lsn.position // size)
 
 
 @pytest.mark.parametrize(

@@ -23,9 +23,9 @@ def register(app: typer.Typer) -> None:
 
 
 def _validate_url(value: str | None) -> str | None:
-    from haop.model.config.drills import usable
+    from haop.model.config.drills import is_valid_url
 
-    if value is not None and not usable(value, path=True):
+    if value is not None and not is_valid_url(value, path=True):
         raise typer.BadParameter(f"expected a URL such as http://127.0.0.1:8000/api/health/, not {value!r}")
     return value
 
@@ -125,7 +125,7 @@ def doctor(
     from haop.project import locks, moved
 
     project = load_project(ctx)
-    moved.require_here(project, "doctor")
+    moved.require_not_moved(project, "doctor")
     if fix:  # before the examination: another haop command could be changing what is examined
         ctx.with_resource(locks.held(project, "doctor --fix"))
     examination = examine(project)

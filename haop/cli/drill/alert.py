@@ -109,7 +109,7 @@ def _exit(results: "Sequence[AlertResult]") -> None:
 def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[AlertDrill, ...]":
     from haop.drills import alerts
     from haop.errors import Refused
-    from haop.model.config.sections import ADDRESSES, EXAMPLES
+    from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
     from haop.monitoring.config import Monitoring
 
     if heartbeat and names:
@@ -117,8 +117,8 @@ def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[
     if Monitoring.name not in cluster.project.spec.sidecars:
         hint = "add [monitoring] to haop.toml, then haop up; for [notify]: haop notify test"
         raise Refused("this cluster has no alerts of its own", hint=hint)
-    if not cluster.secrets.values.get(ADDRESSES, "").split():
-        raise Refused(f"no notification address: set {ADDRESSES} in .env", hint=EXAMPLES)
+    if not cluster.secrets.values.get(NOTIFY_URLS, "").split():
+        raise Refused(f"no notification address: set {NOTIFY_URLS} in .env", hint=EXAMPLES)
     if heartbeat:
         return ()
     return tuple(alerts.find(cluster, name) for name in dict.fromkeys(names)) or alerts.supported(cluster)

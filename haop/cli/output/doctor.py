@@ -11,7 +11,7 @@ from rich.text import Text
 
 from haop.cli.output.status import STYLES, findings_document
 from haop.doctor.examination import Examination, FixResult
-from haop.model.diagnosis import Diagnosis, Gap, Outcome
+from haop.model.diagnosis import CheckOutcome, Diagnosis, Gap
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.text import one_line
@@ -59,8 +59,8 @@ def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, A
         "health": str(examination.health) if examination.health else None,
         "errors": examination.count(Severity.ERROR),
         "warnings": examination.count(Severity.WARNING),
-        "passed": len(examination.ended(Outcome.PASSED)),
-        "not_examined": len(examination.ended(Outcome.NOT_EXAMINED)),
+        "passed": len(examination.ended(CheckOutcome.PASSED)),
+        "not_examined": len(examination.ended(CheckOutcome.NOT_EXAMINED)),
         "fixes": [{"code": t.fix.code, "node": t.fix.node, "did": t.fix.title, "outcome": t.outcome} for t in done],
         "findings": [] if isinstance(assessment, Gap) else findings_document(assessment.findings),
         "checks": [_check(diagnosis) for diagnosis in examination.diagnoses],
@@ -102,13 +102,13 @@ def _gaps(examination: Examination) -> Iterator[RenderableType]:
 
 def _summary(examination: Examination) -> Text:
     errors, warnings = examination.count(Severity.ERROR), examination.count(Severity.WARNING)
-    skipped = examination.ended(Outcome.NOT_EXAMINED)
+    skipped = examination.ended(CheckOutcome.NOT_EXAMINED)
     gaps = any(diagnosis.gaps for diagnosis in examination.diagnoses)
     incomplete = f"; {len(skipped)} not examined:" if skipped else "; some checks are incomplete:"
     style = "bold red" if errors else "bold yellow" if warnings or skipped else "bold green"
     return Text.assemble(
         (f"{_plural(errors, 'error')}, {_plural(warnings, 'warning')}", style),
-        f"; {_plural(len(examination.ended(Outcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
+        f"; {_plural(len(examination.ended(CheckOutcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
     )
 
 

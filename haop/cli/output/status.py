@@ -10,7 +10,7 @@ from rich.text import Text
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.health import Health, short
+from haop.model.health import Health, short_image
 from haop.model.server import Role, version
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
@@ -105,7 +105,7 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
         style = "green" if service.state is State.RUNNING and not service.remark else "red"
         yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
-    if images := dict.fromkeys(short(service.image) for service in services.values() if service.image):
+    if images := dict.fromkeys(short_image(service.image) for service in services.values() if service.image):
         yield Text(f"images: {' · '.join(images)}", "dim")
 
 

@@ -71,7 +71,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         parts.require_address(self.settings_dict)
         parameters: dict[str, Any] = super().get_connection_params()
         if self.alias == DEFAULT:
-            parameters["cursor_factory"] = statements.noting_writes(parameters["cursor_factory"])
+            parameters["cursor_factory"] = statements.tracking_writes(parameters["cursor_factory"])
         return parameters
 
     @property
@@ -146,7 +146,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         keep = self.in_atomic_block or self._unused or not (self.autocommit or self._connecting)
         if self.connection is not None and not keep and (self._must_reconnect or self._is_gone()):
             state_lost = self.has_state and not self._must_reconnect
-            self.route.connection_lost(self.connection.place)
+            self.route.connection_lost(self.connection.address)
             self.drop()
             if state_lost:
                 message = "the connection was lost, and with it the settings, locks or transaction of its session"
@@ -194,7 +194,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return False
         if not self._must_reconnect:
             self._must_reconnect = True
-            self.route.connection_lost(self.connection.place)
+            self.route.connection_lost(self.connection.address)
         return True
 
     def _wrap_execute(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:  # noqa: FBT001 - Django's signature
@@ -222,7 +222,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         if statements.calls_function(statement):
             scope().called_function = True
         elif self.alias == DEFAULT and not statements.is_read(statement):
-            scope().writes()
+            scope().record_write()
 
     def _server_refuses_writes(self) -> bool:
         """Whether the server is read-only; a session that has set itself to read-only does not count."""
@@ -248,7 +248,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return False
         primary: Any = connections[DEFAULT]
         route: Route = primary.route
-        return not self.connection.is_standby or (route.wants == READ_WRITE and route.leads_to(self.connection.place))
+        return not self.connection.is_standby or (route.wants == READ_WRITE and route.leads_to(self.connection.address))
 
     def _is_demoted(self) -> bool:
         """Whether its server is a standby, but this alias needs the primary."""

@@ -48,18 +48,18 @@ def changes_session(statement: str) -> bool:
 
 
 @cache
-def noting_writes(cursor: Any) -> Any:
+def tracking_writes(cursor: Any) -> Any:
     """A subclass of that cursor class that records the writes which bypass Django's `execute_wrappers`."""
 
     class WriteTrackingCursor(cursor):  # type: ignore[misc]
         """Counts `copy` and `callproc` as writes."""
 
         def copy(self, *args: Any, **kwargs: Any) -> Any:
-            scope().writes()
+            scope().record_write()
             return super().copy(*args, **kwargs)
 
         def callproc(self, *args: Any, **kwargs: Any) -> Any:
-            scope().writes()
+            scope().record_write()
             return super().callproc(*args, **kwargs)
 
     return WriteTrackingCursor

@@ -9,7 +9,7 @@ from haop.doctor.facts import Facts
 from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
 from haop.model.config.sections import layout
-from haop.model.diagnosis import Check, ContainerSeen, Gap, Group, MountSeen, Results, checking, error, info, warning
+from haop.model.diagnosis import Check, ContainerFacts, Gap, Group, MountFacts, Results, checking, error, info, warning
 
 _check = partial(checking, Group.CONTAINERS)
 _RESTART_ALWAYS = "`restart: always` starts an old primary again as a second one."
@@ -36,7 +36,7 @@ def fenced_restarts(facts: Facts) -> Results:
             )
 
 
-def is_fenced_but_restartable(container: ContainerSeen) -> bool:
+def is_fenced_but_restartable(container: ContainerFacts) -> bool:
     """Whether Docker would start a node that must stay stopped."""
     return (
         container.fence in {"fenced", "rewinding", "stranded", "damaged"}
@@ -133,7 +133,7 @@ def anonymous_volume(facts: Facts) -> Results:
                 )
 
 
-def _is_anonymous(facts: Facts, mount: MountSeen) -> bool:
+def _is_anonymous(facts: Facts, mount: MountFacts) -> bool:
     """Whether the volume is anonymous; an adopted one is named in haop.toml, even if its name looks anonymous."""
     return bool(_ANONYMOUS.fullmatch(mount.source)) and mount.source not in facts.spec.adopted.values()
 
@@ -227,7 +227,7 @@ def cpu_share_common(facts: Facts) -> Results:
     """Nodes whose `cpu_shares` count only among containers."""
     nodes = dict(_nodes(facts))
     yield from (container for container in nodes.values() if isinstance(container, Gap))
-    if any(isinstance(container, ContainerSeen) and container.common_share for container in nodes.values()):
+    if any(isinstance(container, ContainerFacts) and container.common_share for container in nodes.values()):
         yield info(
             "all containers together get the CPU share of one program: on a busy machine a failover takes seconds",
             hint='if busy programs run outside Docker: set "cgroup-parent": "/" in /etc/docker/daemon.json (for all '
@@ -235,11 +235,11 @@ def cpu_share_common(facts: Facts) -> Results:
         )
 
 
-def _containers(facts: Facts, without: Collection[str] = ()) -> Iterator[tuple[str, ContainerSeen | Gap]]:
+def _containers(facts: Facts, without: Collection[str] = ()) -> Iterator[tuple[str, ContainerFacts | Gap]]:
     return ((name, container) for name, container in facts.containers.items() if name not in without)
 
 
-def _nodes(facts: Facts) -> Iterator[tuple[str, ContainerSeen | Gap]]:
+def _nodes(facts: Facts) -> Iterator[tuple[str, ContainerFacts | Gap]]:
     return ((node.name, facts.containers[node.name]) for node in facts.spec.nodes)
 
 

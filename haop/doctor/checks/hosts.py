@@ -5,7 +5,7 @@ from functools import partial
 from haop.doctor.facts import Facts
 from haop.model.config.hosts import PACES, VOTER, watchdog_hint
 from haop.model.config.spec import Durability
-from haop.model.diagnosis import Check, Gap, Group, Results, VoterSeen, checking, error, info, warning
+from haop.model.diagnosis import Check, EtcdMemberFacts, Gap, Group, Results, checking, error, info, warning
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
 _SLOW_DISK_SECONDS = 0.01  # the limit in etcd's documentation, "Hardware recommendations"
@@ -93,7 +93,7 @@ def host_latency(facts: Facts) -> Results:
     for node, probe in facts.node_probes.items():
         if isinstance(probe, Gap):
             yield probe
-        elif (trip := max(probe.trips.values(), default=0.0)) > limit:
+        elif (trip := max(probe.round_trips.values(), default=0.0)) > limit:
             calmer = 'set pace = "calm" in [patroni] of haop.toml, or ' if limit < PACES["calm"].round_trip else ""
             yield warning(
                 f'a round trip from {node} to another host takes {1000 * trip:.0f} ms; pace "{pace}" allows for '
@@ -110,7 +110,7 @@ def host_latency(facts: Facts) -> Results:
 )
 def host_port_closed(facts: Facts) -> Results:
     """Ports of running services that another host cannot connect to, except servers that do not listen yet."""
-    members = {f"{VOTER}{name}" for name, member in facts.etcd_members.items() if isinstance(member, VoterSeen)}
+    members = {f"{VOTER}{name}" for name, member in facts.etcd_members.items() if isinstance(member, EtcdMemberFacts)}
     listening = members | facts.reachable_servers.keys()
     for node, probe in facts.node_probes.items():
         if isinstance(probe, Gap):

@@ -6,12 +6,12 @@ from functools import partial
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import (
     Check,
-    ContainerSeen,
+    ContainerFacts,
+    DiskFacts,
     Gap,
     Group,
-    PlaceSeen,
     Results,
-    ServerSeen,
+    ServerFacts,
     checking,
     error,
     warning,
@@ -48,10 +48,10 @@ def disk_short(facts: Facts) -> Results:
     yield from (disk for disk in facts.disks.values() if isinstance(disk, Gap))
     nodes: dict[str, list[str]] = defaultdict(list)
     for name in facts.reachable_servers:
-        if isinstance(disk := facts.disks.get(name), PlaceSeen):
+        if isinstance(disk := facts.disks.get(name), DiskFacts):
             nodes[disk.filesystem].append(name)
     for names in nodes.values():
-        free = min(disk.free_bytes for name in names if isinstance(disk := facts.disks[name], PlaceSeen))
+        free = min(disk.free_bytes for name in names if isinstance(disk := facts.disks[name], DiskFacts))
         growth = sum(_wal_growth(facts.reachable_servers[name]) for name in names)
         if free >= growth:
             continue
@@ -60,7 +60,7 @@ def disk_short(facts: Facts) -> Results:
         yield (error if free < growth / 4 else warning)(message, node=names[0] if len(names) == 1 else None, hint=hint)
 
 
-def _wal_growth(server: ServerSeen) -> int:
+def _wal_growth(server: ServerFacts) -> int:
     """Bytes that `pg_wal` may still grow by: max_wal_size, and what slots may retain if that is limited."""
     kept = max(_bytes(server, "max_slot_wal_keep_size"), _bytes(server, "wal_keep_size"))
     return max(0, _bytes(server, "max_wal_size") + kept - server.wal_bytes)
@@ -79,7 +79,7 @@ def memory_short(facts: Facts) -> Results:
     yield from facts.server_gaps
     buffers = {name: _bytes(server, "shared_buffers") for name, server in facts.reachable_servers.items()}
     for name, wanted in buffers.items():
-        limit = container.memory_bytes if isinstance(container := facts.containers.get(name), ContainerSeen) else 0
+        limit = container.memory_bytes if isinstance(container := facts.containers.get(name), ContainerFacts) else 0
         if limit and wanted > limit / 2:
             yield warning(
                 f"shared_buffers is {wanted // _MB} MB of the {limit // _MB} MB memory limit of {name}",
@@ -126,7 +126,7 @@ def data_mode(facts: Facts) -> Results:
             )
 
 
-def _bytes(server: ServerSeen, setting: str) -> int:
+def _bytes(server: ServerFacts, setting: str) -> int:
     """A size setting; 0 for -1."""
     return max(0, int(server.settings[setting]))
 

@@ -5,7 +5,7 @@ from functools import partial
 
 from haop.doctor.facts import Facts
 from haop.model.config.spec import slot_of
-from haop.model.diagnosis import Check, Gap, Group, Results, Rule, ServerSeen, checking, error, warning
+from haop.model.diagnosis import Check, Gap, Group, HbaRule, Results, ServerFacts, checking, error, warning
 from haop.model.server import Slot
 from haop.postgres import roles
 from haop.postgres.connection import REJECTED
@@ -59,7 +59,7 @@ def hba_broken(facts: Facts) -> Results:
             )
 
 
-def _rules(facts: Facts) -> Iterator[tuple[str, Rule | Gap]]:
+def _rules(facts: Facts) -> Iterator[tuple[str, HbaRule | Gap]]:
     yield from (("", gap) for gap in facts.server_gaps)
     yield from ((node, rule) for node, server in facts.reachable_servers.items() for rule in server.rules)
 
@@ -118,7 +118,7 @@ def database_missing(facts: Facts) -> Results:
     name, owner = facts.spec.database, facts.spec.owner
     if name not in primary.databases:
         yield error(f"there is no database {name}", hint="create it: haop up")
-    elif primary.databases[name] != owner and "superuser" not in primary.powers.get(owner, ""):
+    elif primary.databases[name] != owner and "superuser" not in primary.privileges.get(owner, ""):
         hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct database.owner in haop.toml"
         yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
 
@@ -240,7 +240,7 @@ def unmarked_primary(facts: Facts) -> Results:
             )
 
 
-def _primary(facts: Facts) -> ServerSeen | None:
+def _primary(facts: Facts) -> ServerFacts | None:
     return facts.reachable_servers.get(facts.primary.name) if facts.primary else None
 
 

@@ -6,7 +6,7 @@ from functools import partial
 from haop.doctor.checks.static import unsafe_parameters
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Group, Results, Symptom, checking, error, info, warning
-from haop.model.settings import AT_LEAST_THE_PRIMARYS
+from haop.model.settings import HOT_STANDBY_LIMITS
 
 _check = partial(checking, Group.SERVERS)
 _LIMITS = "'hot standby is not possible because max_connections is lower than on the primary'."
@@ -111,7 +111,7 @@ def settings_lower(facts: Facts) -> Results:
     if not facts.primary or not (primary := facts.reachable_servers.get(facts.primary.name)):
         return
     for node, server in facts.reachable_servers.items():
-        for name in sorted(AT_LEAST_THE_PRIMARYS):
+        for name in sorted(HOT_STANDBY_LIMITS):
             if server.in_recovery and int(server.settings[name]) < int(primary.settings[name]):
                 yield error(
                     f"{name} is {server.settings[name]} on {node}, {primary.settings[name]} on the primary: replay "

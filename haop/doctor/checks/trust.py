@@ -53,7 +53,7 @@ def application_superuser(facts: Facts) -> Results:
     """An application whose role is a superuser, or can reach the servers' files."""
     yield from facts.primary_gaps()
     if (primary := facts.primary and facts.reachable_servers.get(facts.primary.name)) and (
-        power := primary.powers.get(facts.spec.owner)
+        power := primary.privileges.get(facts.spec.owner)
     ):
         yield warning(
             f"the application's role {facts.spec.owner} is {power}",

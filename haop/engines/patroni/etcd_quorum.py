@@ -67,7 +67,7 @@ def _member_lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, S
     """The member list according to each of these members. A removed member does not answer."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
-    certificates.issue_nameless(nodes.project.tls, etcd_members.PEER)
+    certificates.issue_client(nodes.project.tls, etcd_members.PEER)
     lists: dict[str, Sequence[Member]] = {}
 
     def all_answered() -> bool:

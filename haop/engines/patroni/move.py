@@ -80,7 +80,7 @@ def _without_old_settings(nodes: PatroniNodes) -> ClusterStatus:
     observed = nodes.observe()
     for node in observed.reachable:
         with connected(node.endpoint, nodes.accounts.admin) as connection:
-            replication.forget_settings(connection)
+            replication.reset_replication_settings(connection)
     return observed
 
 

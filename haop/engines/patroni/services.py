@@ -86,9 +86,9 @@ def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     return {
         "name": host.name,
         "data-dir": "/data/etcd",
-        "listen-client-urls": f"https://{host.bound}:{port}",
+        "listen-client-urls": f"https://{host.listen_address}:{port}",
         "advertise-client-urls": f"https://{host.address}:{port}",
-        "listen-peer-urls": f"https://{host.bound}:{port + 1}",
+        "listen-peer-urls": f"https://{host.listen_address}:{port + 1}",
         "initial-advertise-peer-urls": f"https://{host.address}:{port + 1}",
         "initial-cluster": ",".join(members),
         "initial-cluster-state": "existing",  # only haop bootstraps a new cluster; a member without data does not start
@@ -104,7 +104,9 @@ def _node(
     spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None, *, new: bool
 ) -> Service:
     host = spec.hosts.host(spec.host_of(node.name))
-    rendered = rendering.stack(spec, {node.name: Endpoint(host.address, node.port)}, admission.named(spec.hosts))
+    rendered = rendering.stack(
+        spec, {node.name: Endpoint(host.address, node.port)}, admission.configured_networks(spec.hosts)
+    )
     settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
     if not (new or source):
@@ -152,7 +154,9 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
     return {
         **rendering.new_cluster(spec, dynamic(spec)["postgresql"]["parameters"], values),
         "owner_password": secrets.database_password,
-        "passfile": "".join(f"{authentication.line_of_host('localhost', *account)}\n" for account in accounts.values()),
+        "passfile": "".join(
+            f"{authentication.passfile_host_line('localhost', *account)}\n" for account in accounts.values()
+        ),
     }
 
 
@@ -240,7 +244,7 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets
             "dateformat": "%Y-%m-%d %H:%M:%S",
         },
         "restapi": {
-            "listen": f"{host.bound}:{https.port_of(node)}",
+            "listen": f"{host.listen_address}:{https.port_of(node)}",
             "connect_address": f"{host.address}:{https.port_of(node)}",
             "cafile": str(_FILES / "ca.crt"),
             "verify_client": "required",
@@ -271,7 +275,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
         "rewind": (secrets.rewind_user, secrets.rewind_password),
     }
     return {
-        "listen": f"{host.bound}:{node.port}",
+        "listen": f"{host.listen_address}:{node.port}",
         "connect_address": f"{host.address}:{node.port}",
         "data_dir": layout(spec.postgres).data,
         "bin_dir": _programs(spec),

@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.postgres import control
-from haop.postgres.replication import Advance
-from haop.postgres.wal import Layout, UnreadableWalError, Wal
+from haop.postgres.replication import StandbyPosition
+from haop.postgres.wal import UnreadableWalError, Wal, WalLayout
 from haop.runtimes.base import Data
 
 _WAL = PurePosixPath("pg_wal")
@@ -23,7 +23,7 @@ class ArchivedWal:
         self._service = service
         self._folder = folder
 
-    def is_behind(self, at: Advance, highest: int) -> bool:
+    def is_behind(self, at: StandbyPosition, highest: int) -> bool:
         """Whether a standby has all WAL that the archive has received.
 
         Args:
@@ -33,7 +33,7 @@ class ArchivedWal:
         later = range(at.timeline + 1, highest + 2)
         if any(self.holds("", _WAL / f"{timeline:08X}.history") for timeline in later):
             return False
-        layout = Layout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
+        layout = WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
         number = at.received.position // at.segment
         current, following = (_WAL / layout.name(each) for each in (number, number + 1))
         if self.holds("", following):

@@ -19,7 +19,7 @@ from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, NoAnswer, Unreachable, no_primary_error
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
-from haop.postgres.settings import followed_by
+from haop.postgres.settings import with_user
 from haop.project import guard_hold, intent
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -353,6 +353,6 @@ def _converge_passwords(members: Members, primary: BoundedConnection) -> None:
     members.runtime.refresh([node.name for node in members.spec.nodes])
     for standby in members.observe().standbys:
         with connected(standby.endpoint, members.accounts.admin) as connection:
-            if upstream := followed_by(replication.upstream(connection), secrets.replication_user):
+            if upstream := with_user(replication.upstream(connection), secrets.replication_user):
                 replication.follow(connection, upstream, members.spec.node(standby.name).slot)
     primary_setup.remember(members.project, secrets)

@@ -105,7 +105,7 @@ class Failover:
             HaopError: no standby was promoted; the message says whether the primary is fenced.
         """
         self._note = note
-        with self._members.sessions.kept():
+        with self._members.sessions.reusing():
             return self._run()
 
     def _run(self) -> Promotion:
@@ -182,7 +182,7 @@ class Failover:
 
     def _salvage_archive(self, standby: BoundedConnection, archive: ArchivedWal, name: str, highest: int) -> Salvage:
         """Salvage from the archive, which has every acknowledged write if commits waited for it."""
-        at = replication.advance(standby)
+        at = replication.standby_position(standby)
         if self._policy.archived and archive.is_behind(at, highest):
             here = at.received
             return Salvage(node=ARCHIVED, standby=name, begin=here, end=here, reached=here, seconds=0.0)

@@ -67,7 +67,7 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
             raise NoPrimary(f"no primary answers: {', '.join(sorted(names))} cannot stream", hint="haop status")
         return _all_stream(members, status, names)
 
-    with members.sessions.kept():
+    with members.sessions.reusing():
         return wait_until(
             streaming,
             deadline=deadline,
@@ -158,7 +158,7 @@ def seems_to_need_lost_wal(members: Members, name: str, primary: str, timeline: 
     return False
 
 
-def _control_file(members: Members, name: str) -> control.Control:
+def _control_file(members: Members, name: str) -> control.ControlFile:
     return control.parse(members.data.read(name, control.PATH) or b"")
 
 

@@ -98,7 +98,7 @@ class StreamingGuardOperations:
     def finish_promotion(self, primary: str) -> str:
         """Restore `restore_command`, complete the record of the promotion, create the slots."""
         members = self._members
-        with members.sessions.kept():
+        with members.sessions.reusing():
             members.clean_up_promotion(primary)
             members.promotions.settle(primary)
             with members.connected(primary) as connection:
@@ -121,8 +121,8 @@ class StreamingGuardOperations:
 
 def _warm_up(session: BoundedConnection) -> None:
     """Run the queries of a failover once, so that the session's caches are warm."""
-    if observe.ask(session).role is Role.STANDBY:
-        replication.advance(session)
+    if observe.server_state(session).role is Role.STANDBY:
+        replication.standby_position(session)
 
 
 def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:

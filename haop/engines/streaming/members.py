@@ -22,7 +22,7 @@ from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
-from haop.model.settings import ARCHIVE, possible
+from haop.model.settings import ARCHIVE, eligible_sync_names
 from haop.model.status import (
     ClusterStatus,
     Reachable,
@@ -33,7 +33,7 @@ from haop.model.status import (
 from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
-from haop.postgres.settings import pointed_at
+from haop.postgres.settings import with_endpoint
 from haop.project import Project, Secrets
 from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
@@ -136,7 +136,7 @@ class Members(Nodes):
     def clean_up_promotion(self, name: str) -> None:
         """Remove the WAL that a node was given for a promotion, and restore its settings. Safe to repeat."""
         with self.connected(name) as connection:
-            replication.put_back(connection)
+            replication.restore_overrides(connection)
             replication.fill_histories(connection)
         self.data.take_back(name)
 
@@ -164,7 +164,7 @@ class Members(Nodes):
                 standbys = [node.name for node in self.spec.nodes if node.name != name]
             ends = {node.name: -node.server.wal_end.position for node in status.standbys}  # the most advanced first
             names = [*standbys, *([ARCHIVE] if archived else [])]
-            replication.set_synchronous(connection, possible(names, lambda each: (ends.get(each, 0), each)))
+            replication.set_synchronous(connection, eligible_sync_names(names, lambda each: (ends.get(each, 0), each)))
         with replication.above_timeline(connection, highest):
             self._end_recovery(connection, name, note)
         note("promoted", name)
@@ -205,8 +205,8 @@ class Members(Nodes):
             if not replication.in_recovery(connection):
                 return True
             if SYSTEM_CLOCK.monotonic() < grace_until:
-                replication.wake(connection)
-            elif replication.release(connection):
+                replication.retry_wal_retrieval(connection)
+            elif replication.unblock_replay(connection):
                 note("ended sessions that blocked replay", name)
             return False
 
@@ -224,7 +224,7 @@ class Members(Nodes):
         with self.connected(standby) as connection:
             followed = replication.upstream(connection)
             if followed:
-                conninfo = pointed_at(followed, self.runtime.endpoint(primary, peers=True))
+                conninfo = with_endpoint(followed, self.runtime.endpoint(primary, peers=True))
                 replication.follow(connection, conninfo, self.spec.node(standby).slot)
             replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
         if not followed:  # primary_conninfo was removed by hand: the node script sets it at the next start
@@ -330,7 +330,9 @@ def _secrets(
         passwords.rewind_user: passwords.rewind_password,
     }
     lines = [
-        authentication.line(peer, user, password) for peer in peers.values() for user, password in accounts.items()
+        authentication.passfile_line(peer, user, password)
+        for peer in peers.values()
+        for user, password in accounts.items()
     ]
     secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.postgres_password + "\n"}
     if unattended:

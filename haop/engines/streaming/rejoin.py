@@ -97,7 +97,7 @@ def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
     primary = members.primary_for(status, node)
     source = status.node(primary)
     tablespaces = (
-        [location.name for location in source.server.places if location.kind == "tablespace"]
+        [location.name for location in source.server.absolute_paths if location.kind == "tablespace"]
         if isinstance(source, Reachable)
         else []
     )

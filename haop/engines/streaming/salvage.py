@@ -13,8 +13,8 @@ from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
-from haop.postgres.replication import Advance
-from haop.postgres.wal import Layout, Source, UnreadableWalError, Wal
+from haop.postgres.replication import StandbyPosition
+from haop.postgres.wal import Source, UnreadableWalError, Wal, WalLayout
 from haop.runtimes.base import Files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
@@ -54,7 +54,7 @@ def salvage_wal(
         still have borrowed WAL files; see `Members.clean_up_promotion`.
     """
     began = SYSTEM_CLOCK.monotonic()
-    at = replication.advance(connection)
+    at = replication.standby_position(connection)
     result = Salvage(node=None, standby=standby, begin=at.received, end=None, reached=at.received, seconds=0.0)
     try:
         node, timeline, unreadable = _last_primary(data, dead, at, highest)
@@ -86,12 +86,12 @@ def _reason(error: HaopError | OSError) -> str:
     return error.message if isinstance(error, HaopError) else f"{error.filename}: {error.strerror}"
 
 
-def _await_receiver(connection: BoundedConnection, at: Advance, end: Lsn) -> Advance:
+def _await_receiver(connection: BoundedConnection, at: StandbyPosition, end: Lsn) -> StandbyPosition:
     """The standby's position once its WAL receiver has written everything that had arrived."""
     since = SYSTEM_CLOCK.monotonic()
     while at.received < end and at.receiving and SYSTEM_CLOCK.monotonic() - since < _RECEIVING_SECONDS:
         SYSTEM_CLOCK.sleep(0.005)
-        before, at = at, replication.advance(connection)
+        before, at = at, replication.standby_position(connection)
         if at.received > before.received:
             since = SYSTEM_CLOCK.monotonic()
     return at
@@ -107,12 +107,12 @@ def _await_replay(connection: BoundedConnection, result: Salvage, reached: Lsn, 
 
     def is_done() -> bool:
         nonlocal reached, since, is_checked, damaged_at
-        replication.release(connection)
-        now, stalled_seconds = replication.advance(connection).replayed, SYSTEM_CLOCK.monotonic() - since
+        replication.unblock_replay(connection)
+        now, stalled_seconds = replication.standby_position(connection).replayed, SYSTEM_CLOCK.monotonic() - since
         if now > reached:
             reached, since, is_checked = now, SYSTEM_CLOCK.monotonic(), False
         elif stalled_seconds > _STALLED_SECONDS and now >= result.begin and not is_checked:
-            is_checked, damaged_at = True, None if wal.goes_on(now) else now
+            is_checked, damaged_at = True, None if wal.has_record_at(now) else now
         return reached >= end or damaged_at is not None or stalled_seconds > _STUCK_SECONDS
 
     wait_until(is_done, deadline=_REPLAY_SECONDS, pause=0.005, waiting_for=f"{result.standby} to replay {end}")
@@ -122,7 +122,7 @@ def _await_replay(connection: BoundedConnection, result: Salvage, reached: Lsn, 
     return replace(result, reached=max(result.begin, reached), trouble=why, damaged=damaged_at is not None)
 
 
-def _last_primary(data: Files, dead: Sequence[str], at: Advance, highest: int) -> tuple[str, int, str]:
+def _last_primary(data: Files, dead: Sequence[str], at: StandbyPosition, highest: int) -> tuple[str, int, str]:
     """The last primary, the timeline of its data, and why the data of other nodes are unreadable.
 
     Raises:
@@ -148,10 +148,10 @@ def _last_primary(data: Files, dead: Sequence[str], at: Advance, highest: int) -
     return node, last, "; ".join(f"{name}: {why}" for name, why in unreadable.items())
 
 
-def _timeline(data: Files, name: str, at: Advance, highest: int) -> int:
+def _timeline(data: Files, name: str, at: StandbyPosition, highest: int) -> int:
     """The timeline of a primary's data: from its WAL files if possible, because the control file lags."""
     timeline = _newest_timeline(data, name, at.timeline, highest)
-    current = Layout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
+    current = WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
     if timeline > at.timeline or data.holds(name, _WAL / current.name(at.received.position // at.segment)):
         return timeline
     return _newest_timeline(data, name, control.parse(data.read(name, control.PATH) or b"").timeline, highest)
@@ -167,7 +167,7 @@ def _newest_timeline(data: Files, name: str, timeline: int, highest: int) -> int
     return newest
 
 
-def _layout(data: Files, node: str, timeline: int, at: Advance) -> Layout:
+def _layout(data: Files, node: str, timeline: int, at: StandbyPosition) -> WalLayout:
     """The layout of the dead primary's WAL.
 
     Raises:
@@ -186,7 +186,7 @@ def _layout(data: Files, node: str, timeline: int, at: Advance) -> Layout:
             raise HaopError(
                 f"the standby is at {at.received} on timeline {at.timeline}; timeline {timeline} of {node} {left}"
             )
-    return Layout(system=at.system, segment=at.segment, page=at.page, timeline=timeline, forks=forks)
+    return WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=timeline, forks=forks)
 
 
 def _histories(standby: int, primary: int) -> list[str]:

@@ -49,7 +49,10 @@ class Switchover:
             HaopError: the standby was not promoted; the message and the hint say which node is primary now.
         """
         self._on_event = note
-        with self._members.sessions.kept(), audited(self._members.project, "switchover", node=self.plan.new) as outcome:
+        with (
+            self._members.sessions.reusing(),
+            audited(self._members.project, "switchover", node=self.plan.new) as outcome,
+        ):
             outcome.detail = str(self.plan)
             return self._run(progress, note)
 

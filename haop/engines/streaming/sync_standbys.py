@@ -29,7 +29,7 @@ from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.model.server import Sender
 from haop.model.service import Endpoint, State
-from haop.model.settings import ARCHIVE, possible, quorum
+from haop.model.settings import ARCHIVE, eligible_sync_names, quorum
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
@@ -127,7 +127,9 @@ class SyncStandbys:
             wanted = {*others}  # replaces a value that was set by hand; at worst commits wait longer
         if self._project.spec.sync_strict and wanted <= {ARCHIVE}:
             wanted |= (current - {ARCHIVE}) or ({*others} - {ARCHIVE})
-        self._names = possible(wanted, lambda name: (name not in self._streaming_since, name not in current, name))
+        self._names = eligible_sync_names(
+            wanted, lambda name: (name not in self._streaming_since, name not in current, name)
+        )
         if self._names != current or not set_by_haop:
             return (*changes, *self._change(primary, current, gone, degrade))
         return (*changes, *self._record_confirmed(primary, current))
@@ -141,7 +143,9 @@ class SyncStandbys:
         """
         primary = status.primary.name if status.primary else None
         streaming = {name for name in self._others(primary) if name in expected or _streams(status, name)}
-        wanted = possible(self._names | streaming, lambda name: (name not in streaming, name not in self._names))
+        wanted = eligible_sync_names(
+            self._names | streaming, lambda name: (name not in streaming, name not in self._names)
+        )
         return wanted & streaming <= self._names - unconfirmed_standbys.names(self._project)
 
     def _others(self, primary: str | None) -> list[str]:
@@ -268,7 +272,7 @@ class _ConnectedPrimary:
 
     def sync_state(self) -> SyncState:
         senders = observe.senders(self._connection)
-        return SyncState(senders, *replication.settled(self._connection))
+        return SyncState(senders, *replication.sync_names_in_effect(self._connection))
 
 
 @contextmanager

@@ -51,14 +51,14 @@ class Objectives:
             self,
             write_recovery_seconds=table.duration("write_recovery", self.write_recovery_seconds),
             read_recovery_seconds=table.duration("read_recovery", self.read_recovery_seconds),
-            lost_writes=table.whole("lost_writes", at_least=0, default=self.lost_writes),
+            lost_writes=table.integer("lost_writes", at_least=0, default=self.lost_writes),
         )
 
 
-def usable(url: str, *, path: bool) -> bool:
+def is_valid_url(url: str, *, path: bool) -> bool:
     """Whether a URL can be requested over HTTP: printable ASCII, a host, no password, a valid port.
 
-    >>> usable("http://127.0.0.1:8000/api/health/", path=True), usable("http://host:80000/", path=True)
+    >>> is_valid_url("http://127.0.0.1:8000/api/health/", path=True), is_valid_url("http://host:80000/", path=True)
     (True, False)
 
     Args:
@@ -95,9 +95,9 @@ class PagesSpec:
         expected = "a path such as /items/"
         parsed = cls(
             url=url,
-            read=table.shaped("read_page", _PATH, expected) or read,
-            write=table.shaped("write_page", _PATH, expected) or write,
-            health=table.shaped("health_page", _PATH, expected) or HEALTH,
+            read=table.matching("read_page", _PATH, expected) or read,
+            write=table.matching("write_page", _PATH, expected) or write,
+            health=table.matching("health_page", _PATH, expected) or HEALTH,
         )
         return parsed if parsed.read or parsed.write else None
 
@@ -117,7 +117,7 @@ class PagesSpec:
             raise SpecError(
                 table.key("url"), 'expected a URL: with runtime = "local" haop does not run the application'
             )
-        if not usable(url, path=False):
+        if not is_valid_url(url, path=False):
             expected = "a scheme, a host and a port such as http://127.0.0.1:8000"
             raise SpecError(table.key("url"), f"expected {expected}, not {url!r}")
         parsed = cls.from_table(table, url)

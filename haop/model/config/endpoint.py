@@ -35,13 +35,13 @@ class ProxySpec:
             SpecError: a key cannot be used.
         """
         enabled = table.flag("enabled", default=True) and given
-        port = table.whole("port", at_least=0, at_most=65534, default=PORT)
+        port = table.integer("port", at_least=0, at_most=65534, default=PORT)
         spec = cls(
             port=port,
-            replica_port=table.whole("replica_port", at_least=0, at_most=65535, default=port and port + 1),
+            replica_port=table.integer("replica_port", at_least=0, at_most=65535, default=port and port + 1),
             listen=table.text("listen", LOOPBACK) or LOOPBACK,
             allow=tuple(table.texts("allow")),
-            service=table.shaped("service", _SERVICE, "the name of a Compose service"),
+            service=table.matching("service", _SERVICE, "the name of a Compose service"),
         )
         table.close()
         spec._check(table)
@@ -92,6 +92,6 @@ class ProxySpec:
         return PRIMARY_NAME, REPLICA_NAME, *filter(None, [self.service]), *own
 
     @property
-    def reached_at(self) -> str:
+    def client_address(self) -> str:
         """The endpoint's address for clients on the same machine."""
         return LOOPBACK if self.listen == EVERY_ADDRESS else self.listen

@@ -23,9 +23,9 @@ _WITNESS = "add a small third one as a witness, which needs no node"
 VOTER = "etcd-"  # service prefix, followed by the host's name: an etcd member
 WATCHER = "watch-"  # likewise: releases the leader key in etcd when the primary's container exits
 PROXY = "proxy-"  # likewise: the endpoint, which routes to the primary
-REST_AFTER = 2576  # Patroni of a node listens on the node's port plus this: 8008 for 5432
-HERE = "unix:///var/run/docker.sock"
-EVERY = "0.0.0.0"  # noqa: S104 - see HostSpec.bound
+REST_PORT_OFFSET = 2576  # Patroni of a node listens on the node's port plus this: 8008 for 5432
+LOCAL_DOCKER = "unix:///var/run/docker.sock"
+ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - see HostSpec.listen_address
 SOCKET = "/run/docker.sock"  # in a container: /var/run is a link, below which some engines cannot copy files
 WATCHDOG = "/dev/watchdog"  # in a container: Patroni uses it if it is there
 ETCD_VERSION = "3.6.14"
@@ -44,19 +44,19 @@ class HostSpec:
     @property
     def socket(self) -> str:
         """The path of the Docker socket on the host."""
-        return urlsplit(self.docker).path or urlsplit(HERE).path
+        return urlsplit(self.docker).path or urlsplit(LOCAL_DOCKER).path
 
     @property
-    def bound(self) -> str:
+    def listen_address(self) -> str:
         """The listen address of the host's servers: its IP address, or all addresses if it has a name."""
         try:
             return f"[{self.address}]" if ipaddress.ip_address(self.address).version == 6 else self.address
         except ValueError:
-            return EVERY  # the name may be that of any of its addresses; certificates are required
+            return ALL_ADDRESSES  # the name may be that of any of its addresses; certificates are required
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class PatroniTimeouts:
     """Patroni's timeouts for failure detection, in seconds (its documentation, "Dynamic Configuration Settings").
 
     etcd sends a heartbeat every 100 ms, and may need that long for a round trip (its documentation, "Tuning").
@@ -69,7 +69,7 @@ class Pace:
 
 
 # A leader keeps its key if it needs one loop and two retries for its renewal; both leave five seconds.
-PACES = {"lan": Pace(20, 5, 5, 0.05), "calm": Pace(30, 5, 10, 0.1)}
+PACES = {"lan": PatroniTimeouts(20, 5, 5, 0.05), "calm": PatroniTimeouts(30, 5, 10, 0.1)}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,11 +125,11 @@ class HostsSpec:
         spec = cls(
             machines=hosts,
             voters=_voters(etcd.texts("hosts"), names),
-            etcd_port=etcd.whole("port", at_least=1024, at_most=65534, default=2379),
-            etcd_version=etcd.shaped("version", _VERSION, f"a version such as {ETCD_VERSION}") or ETCD_VERSION,
+            etcd_port=etcd.integer("port", at_least=1024, at_most=65534, default=2379),
+            etcd_version=etcd.matching("version", _VERSION, f"a version such as {ETCD_VERSION}") or ETCD_VERSION,
             pace=patroni.choice("pace", tuple(PACES), "lan"),
             allow=_allowed(patroni),
-            watchdog=patroni.shaped("watchdog", _WATCHDOG, f"a watchdog device such as {WATCHDOG}"),
+            watchdog=patroni.matching("watchdog", _WATCHDOG, f"a watchdog device such as {WATCHDOG}"),
             watch=patroni.flag("watch", default=True),
             followers=tuple(patroni.texts("followers")),
             endpoint=_endpoint(top, patroni),
@@ -191,7 +191,7 @@ def _allowed(patroni: Table) -> tuple[str, ...] | None:
 
 def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:
     """Parse `[endpoint]`, or `patroni.proxy`, its former name, which has no port for standbys."""
-    port = patroni.whole("proxy", at_least=0, at_most=65535, default=0)
+    port = patroni.integer("proxy", at_least=0, at_most=65535, default=0)
     if 0 < port < 1024:
         raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {port}")
     found = ProxySpec.from_table(top.table(proxy.TABLE, required=False), given=proxy.TABLE in top.values)
@@ -208,8 +208,8 @@ def _hosts(top: Table) -> tuple[HostSpec, ...]:
     for table in top.tables("hosts"):
         host = HostSpec(
             table.name("name", _NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
-            table.shaped("docker", _ENGINE, "ssh://user@host or unix:///path") or HERE,
-            table.shaped("address", _ADDRESS, "an IP address or a host name") or "127.0.0.1",
+            table.matching("docker", _ENGINE, "ssh://user@host or unix:///path") or LOCAL_DOCKER,
+            table.matching("address", _ADDRESS, "an IP address or a host name") or "127.0.0.1",
         )
         table.close()
         if (duplicate := next((i for i, each in enumerate(hosts) if each.name == host.name), None)) is not None:
@@ -247,27 +247,35 @@ class _NodeLike(Protocol):
     def port(self) -> int: ...
 
 
-def ports_on(host: HostSpec, places: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, int]]:
+def ports_on(host: HostSpec, hosts_spec: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, int]]:
     """The ports of each service that listens on a host."""
-    voter = {f"{VOTER}{host.name}": (places.etcd_port, places.etcd_port + 1)} if host.name in places.voters else {}
-    return voter | {node.name: (node.port, node.port + REST_AFTER) for node in nodes if node.host == host.name}
+    voter = (
+        {f"{VOTER}{host.name}": (hosts_spec.etcd_port, hosts_spec.etcd_port + 1)}
+        if host.name in hosts_spec.voters
+        else {}
+    )
+    return voter | {node.name: (node.port, node.port + REST_PORT_OFFSET) for node in nodes if node.host == host.name}
 
 
-def check_places(places: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
+def check_ports(hosts_spec: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
     """Check that every service has an address and a port of its own.
 
     Args:
-        places: the hosts.
+        hosts_spec: the hosts.
         nodes: the nodes.
         sidecars: the sidecars, each with its host.
 
     Raises:
         SpecError: two services would collide, or a host is unreachable for the others.
     """
-    _check_addresses(places)
-    taken = {(host, port): "etcd" for host in places.voters for port in (places.etcd_port, places.etcd_port + 1)}
+    _check_addresses(hosts_spec)
+    taken = {
+        (host, port): "etcd" for host in hosts_spec.voters for port in (hosts_spec.etcd_port, hosts_spec.etcd_port + 1)
+    }
     for listener in (
-        (host.name, port) for host in places.machines for port in (places.endpoint.ports if places.endpoint else ())
+        (host.name, port)
+        for host in hosts_spec.machines
+        for port in (hosts_spec.endpoint.ports if hosts_spec.endpoint else ())
     ):
         if listener in taken:
             raise SpecError("endpoint.port", f"{listener[1]} is already the port of etcd on {listener[0]}")
@@ -279,39 +287,39 @@ def check_places(places: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Iterab
             taken[sidecar_host, port] = f"[{sidecar.name}]"
     for index, node in enumerate(nodes):
         name, host, port = node.name, node.host, node.port
-        for number, user in ((port, f"node '{name}'"), (port + REST_AFTER, f"Patroni of '{name}'")):
+        for number, user in ((port, f"node '{name}'"), (port + REST_PORT_OFFSET, f"Patroni of '{name}'")):
             if number > _HIGHEST:
                 raise SpecError(
-                    f"nodes[{index}].port", f"expected at most {_HIGHEST - REST_AFTER}: Patroni uses {number}"
+                    f"nodes[{index}].port", f"expected at most {_HIGHEST - REST_PORT_OFFSET}: Patroni uses {number}"
                 )
             if other := taken.get((str(host), number)):
                 raise SpecError(f"nodes[{index}].port", f"{user} would use port {number} of {host}, as {other} does")
             taken[str(host), number] = user
 
 
-def check_sidecars(places: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[_NodeLike]) -> None:
-    """Check the hosts and names of the sidecars; `places` is empty on one machine.
+def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[_NodeLike]) -> None:
+    """Check the hosts and names of the sidecars; `hosts_spec` is empty on one machine.
 
     Raises:
         SpecError: a host is unknown, a name is taken, or a sidecar needs a setting that Patroni controls.
     """
-    hosts = [host.name for host in places.machines] if places else []
+    hosts = [host.name for host in hosts_spec.machines] if hosts_spec else []
     taken = {node.name for node in nodes}
     for sidecar in sidecars:
-        if sidecar.host and not places:
+        if sidecar.host and not hosts_spec:
             raise SpecError(f"{sidecar.name}.host", 'only with runtime = "hosts"; remove it')
         if sidecar.host and sidecar.host not in hosts:
             raise SpecError(f"{sidecar.name}.host", f"there is no host '{sidecar.host}'; hosts: {', '.join(hosts)}")
-        if places and sidecar.zero_loss:
+        if hosts_spec and sidecar.zero_loss:
             problem = "Patroni decides user a commit waits for; remove it"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
-        if places and sidecar.name in taken:
+        if hosts_spec and sidecar.name in taken:
             raise SpecError("nodes", f"name: '{sidecar.name}' is reserved; choose another name")
 
 
-def _check_addresses(places: HostsSpec) -> None:
+def _check_addresses(hosts_spec: HostsSpec) -> None:
     engines: dict[str, str] = {}
-    for index, host in enumerate(places.machines):
+    for index, host in enumerate(hosts_spec.machines):
         if other := engines.get(host.docker):
             raise SpecError(f"hosts[{index}].docker", f"{host.docker} is already the Docker engine of host '{other}'")
         engines[host.docker] = host.name
@@ -321,5 +329,5 @@ def _check_addresses(places: HostsSpec) -> None:
             if ":" in host.address or re.fullmatch(r"[\d.]+", host.address):
                 raise SpecError(f"hosts[{index}].address", f"{host.address} is no IP address") from None
             continue
-        if address.is_unspecified or (address.is_loopback and len(places.machines) > 1):
+        if address.is_unspecified or (address.is_loopback and len(hosts_spec.machines) > 1):
             raise SpecError(f"hosts[{index}].address", f"the other hosts cannot reach {host.address}")

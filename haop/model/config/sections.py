@@ -14,8 +14,8 @@ IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 
 _STOPPED_SECONDS = 0.5
 
-ADDRESSES, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
-EXAMPLES = f"examples for {ADDRESSES} in .env: slack:// tgram:// mailto:// json:// (a webhook): https://appriseit.com"
+NOTIFY_URLS, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
+EXAMPLES = f"examples for {NOTIFY_URLS} in .env: slack:// tgram:// mailto:// json:// (a webhook): https://appriseit.com"
 
 PSQL_SETTING = "psql_superuser = true under [compatibility] in haop.toml"
 # By action and outcome: the values that the first release had for the same event.
@@ -54,18 +54,18 @@ class ComposeSpec:
     @classmethod
     def from_table(cls, table: Table) -> Self:
         spec = cls(
-            image=table.shaped("image", IMAGE, "the name of an image such as postgres:17"),
-            memory=table.shaped("memory", _SIZE, "a size such as 512m or 2g"),
+            image=table.matching("image", IMAGE, "the name of an image such as postgres:17"),
+            memory=table.matching("memory", _SIZE, "a size such as 512m or 2g"),
             cpus=table.number("cpus"),
-            shm_size=table.shaped("shm_size", _SIZE, "a size such as 512m or 2g") or "256m",
-            init_scripts=table.shaped("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
+            shm_size=table.matching("shm_size", _SIZE, "a size such as 512m or 2g") or "256m",
+            init_scripts=table.matching("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
         )
         table.close()
         return spec
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class ImageLayout:
     """The paths in PostgreSQL's official image: the volume's mount point, and the data directory below it.
 
     The data directory is never the mount itself: the fence marker and unfinished clones are its siblings.
@@ -75,15 +75,15 @@ class Layout:
     data: str
 
 
-def layout(postgres: int, *, adopted: bool = False) -> Layout:
+def layout(postgres: int, *, adopted: bool = False) -> ImageLayout:
     """The layout of a major version; 18 moved the volume up (docker-library/postgres, pull request 1259).
 
     An adopted cluster keeps its data where the original service does not look for them: if that service is started
     again, two servers in one data directory would destroy it.
     """
     if postgres >= 18:
-        return Layout("/var/lib/postgresql", f"/var/lib/postgresql/{postgres}/{'haop' if adopted else 'docker'}")
-    return Layout("/var/lib/postgresql/data", f"/var/lib/postgresql/data/{'haop' if adopted else 'pgdata'}")
+        return ImageLayout("/var/lib/postgresql", f"/var/lib/postgresql/{postgres}/{'haop' if adopted else 'docker'}")
+    return ImageLayout("/var/lib/postgresql/data", f"/var/lib/postgresql/data/{'haop' if adopted else 'pgdata'}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,7 +103,7 @@ class GuardSpec:
             salvage=table.flag("salvage", default=True),
             rebuild=table.flag("rebuild", default=False),
             stopped_after_seconds=table.duration("stopped_after", _STOPPED_SECONDS),
-            metrics=table.whole("metrics", at_least=0, at_most=65535, default=0),
+            metrics=table.integer("metrics", at_least=0, at_most=65535, default=0),
         )
         table.close()
         return spec
@@ -189,7 +189,7 @@ def check_limits(parameters: Mapping[str, str], *, nodes: int, archives: int) ->
             raise SpecError(f"postgres.parameters.{name}", f"expected at least {least}: {why}")
 
 
-def check_promise(parameters: Mapping[str, str], *, salvages: bool) -> None:
+def check_zero_loss(parameters: Mapping[str, str], *, salvages: bool) -> None:
     """Check the settings that `backup.zero_loss` requires.
 
     Raises:

@@ -11,18 +11,18 @@ from haop.model.service import Endpoint, Service
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
+class SidecarContext:
     """The facts about a cluster from which a sidecar builds its service."""
 
     cluster: str
     nodes: tuple[str, ...]
-    places: tuple[Endpoint, ...]  # of the nodes, as a sidecar reaches them
-    apart: bool  # whether the nodes are on a Compose network, not on the host's network
+    endpoints: tuple[Endpoint, ...]  # of the nodes, as a sidecar reaches them
+    own_network: bool  # whether the nodes are on a Compose network, not on the host's network
     image: str  # of the nodes
     database: str
     owner: str
     max_connections: int  # of each node
-    beside: Mapping[str, "Sidecar"]  # all sidecars by name, including itself
+    sidecars: Mapping[str, "Sidecar"]  # all sidecars by name, including itself
     secrets: Mapping[str, str] = field(repr=False)  # the keys of `.env`, with their values
     authority: str  # the certificate that clients trust, as PEM; "" if the servers have no TLS
     require_tls: bool
@@ -37,9 +37,9 @@ class Sidecar:
     table: ClassVar[str] = ""  # set if it shares the table of another sidecar
     port_key: ClassVar[str] = "port"
     runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # other runtimes refuse its table
-    everywhere: ClassVar[bool] = False  # multi-host: one instance on each host, named after the host
-    settles: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
-    serves: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
+    per_host: ClassVar[bool] = False  # multi-host: one instance on each host, named after the host
+    may_have_own_host: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
+    serves_clients: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
@@ -74,7 +74,7 @@ class Sidecar:
         """The instance on that host, for a sidecar that runs on each host."""
         raise NotImplementedError
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         """The service to run.
 
         Raises:

@@ -14,13 +14,13 @@ from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.endpoint import TABLE as ENDPOINT
-from haop.model.config.hosts import NO_HOSTS, PROXY, VOTER, WATCHER, HostsSpec, check_places, check_sidecars
+from haop.model.config.hosts import NO_HOSTS, PROXY, VOTER, WATCHER, HostsSpec, check_ports, check_sidecars
 from haop.model.config.sections import (
     Compatibility,
     ComposeSpec,
     GuardSpec,
     check_limits,
-    check_promise,
+    check_zero_loss,
     notifies,
     parameters_from,
 )
@@ -87,7 +87,7 @@ class LocalSpec:
             user=table.text("user", None),
             bindir=table.text("bindir", None),
             log_bytes=table.size("log_size", 10 * 2**20, at_least=2**16),
-            log_files=table.whole("log_files", at_least=2, at_most=1000, default=5),
+            log_files=table.integer("log_files", at_least=2, at_most=1000, default=5),
         )
         table.close()
         return parsed
@@ -126,9 +126,9 @@ class ClusterSpec:
         """The host of a service. A node names its host, sidecars share one, other services have it in their name."""
         hosts = {node.name: node.host for node in self.nodes}
         if self.hosts and (found := self.sidecars.get(service)):
-            if found.everywhere or (found.settles and found.host):
+            if found.per_host or (found.may_have_own_host and found.host):
                 return str(found.host)
-            together = (each for each in self.sidecars.values() if not (each.everywhere or each.settles))
+            together = (each for each in self.sidecars.values() if not (each.per_host or each.may_have_own_host))
             wanted = (sidecar.host for sidecar in together)
             return next(filter(None, wanted), self.hosts.machines[0].name)
         return hosts.get(service) or service.removeprefix(VOTER).removeprefix(WATCHER).removeprefix(PROXY)
@@ -194,10 +194,10 @@ class ClusterSpec:
         cluster, database = top.table("cluster"), top.table("database")
         postgres, drills = top.table("postgres", required=False), top.table("drills", required=False)
         runtime = cluster.choice("runtime", RUNTIMES, "local")
-        engine = cluster.shaped("engine", _WORD, "the name of an engine") or "streaming"
+        engine = cluster.matching("engine", _WORD, "the name of an engine") or "streaming"
         _check_engine(engine, runtime)
-        places = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
-        sidecars = _sidecars(top, kinds or (), runtime, places)
+        hosts_spec = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
+        sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
         spec = cls(
             name=cluster.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
             postgres=cluster.choice("postgres", POSTGRES_VERSIONS),
@@ -208,9 +208,9 @@ class ClusterSpec:
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
             database=database.name("name", SQL_NAME, _SQL_NAME_RULE),
             owner=database.name("owner", SQL_NAME, _SQL_NAME_RULE),
-            require_tls=database.flag("require_tls", default=bool(places)),
-            nodes=_nodes(top, places),
-            hosts=places,
+            require_tls=database.flag("require_tls", default=bool(hosts_spec)),
+            nodes=_nodes(top, hosts_spec),
+            hosts=hosts_spec,
             objectives=Objectives.from_table(top.table("objectives", required=False)),
             drill_every_seconds=drills.duration("every", 0.0),
             parameters=parameters_from(postgres.table("parameters", required=False)),
@@ -220,7 +220,7 @@ class ClusterSpec:
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
-            endpoint=places.endpoint if places else _endpoint(top, runtime),
+            endpoint=hosts_spec.endpoint if hosts_spec else _endpoint(top, runtime),
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
             ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
@@ -230,7 +230,7 @@ class ClusterSpec:
         _check_names(spec, document)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
         if spec.zero_loss:
-            check_promise(spec.parameters, salvages=spec.guard.salvage)
+            check_zero_loss(spec.parameters, salvages=spec.guard.salvage)
         for table in (cluster, database, postgres, drills, *([] if kinds is None else [top])):
             table.close()
         return spec
@@ -241,17 +241,17 @@ def node_image(spec: ClusterSpec) -> str:
     return spec.compose.image or f"postgres:{spec.postgres}"
 
 
-def _nodes(top: Table, places: HostsSpec) -> tuple[NodeSpec, ...]:
+def _nodes(top: Table, hosts_spec: HostsSpec) -> tuple[NodeSpec, ...]:
     tables = top.tables("nodes")
     if not NODES_AT_LEAST <= len(tables) <= NODES_AT_MOST:
         raise SpecError("nodes", f"expected {NODES_AT_LEAST} to {NODES_AT_MOST} [[nodes]] tables, found {len(tables)}")
-    hosts = tuple(host.name for host in places.machines) if places else ()
+    hosts = tuple(host.name for host in hosts_spec.machines) if hosts_spec else ()
     nodes: list[NodeSpec] = []
     for table in tables:
         node = NodeSpec(
             table.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
-            table.whole("port", at_least=1, at_most=65535),
-            table.shaped("volume", _VOLUME, "the name of a volume, or an absolute path"),
+            table.integer("port", at_least=1, at_most=65535),
+            table.matching("volume", _VOLUME, "the name of a volume, or an absolute path"),
             table.choice("host", hosts, hosts[0] if len(hosts) == 1 else None) if hosts else None,
         )
         if (duplicate := next((i for i, n in enumerate(nodes) if n.name == node.name), None)) is not None:
@@ -265,7 +265,7 @@ def _nodes(top: Table, places: HostsSpec) -> tuple[NodeSpec, ...]:
     return tuple(nodes)
 
 
-def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: HostsSpec) -> dict[str, Sidecar]:
+def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_spec: HostsSpec) -> dict[str, Sidecar]:
     """The sidecars in `haop.toml`."""
     found: dict[str, Sidecar] = {}
     for kind in kinds:
@@ -273,8 +273,8 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, places: 
         given = table in top.values
         if runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
-            if parsed and places and kind.everywhere:
-                found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in places.machines}
+            if parsed and hosts_spec and kind.per_host:
+                found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
             elif parsed:
                 found[kind.name] = parsed
         elif given and table not in {PAGES, ENDPOINT}:
@@ -313,7 +313,7 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
     check_sidecars(spec.hosts, spec.sidecars.values(), spec.nodes)
     if spec.hosts:
         hosts = ((spec.host_of(name), sidecar) for name, sidecar in spec.sidecars.items())
-        check_places(spec.hosts, spec.nodes, hosts)
+        check_ports(spec.hosts, spec.nodes, hosts)
         if not spec.require_tls:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
     if spec.adopted and spec.deployment is not COMPOSE:

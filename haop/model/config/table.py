@@ -119,7 +119,7 @@ class Table:
             raise SpecError(self.key(name), f"expected a non-empty string, not {value!r}")
         return value
 
-    def shaped(self, name: str, shape: re.Pattern[str], expected: str) -> str | None:
+    def matching(self, name: str, shape: re.Pattern[str], expected: str) -> str | None:
         """A string of that shape, or None."""
         value = self.text(name, None)
         if value is not None and not shape.fullmatch(value):
@@ -133,7 +133,7 @@ class Table:
             raise SpecError(self.key(name), f"expected {_one_of(choices)}, not {value!r}")
         return value
 
-    def whole(self, name: str, *, at_least: int, at_most: int | None = None, default: int | None = None) -> int:
+    def integer(self, name: str, *, at_least: int, at_most: int | None = None, default: int | None = None) -> int:
         """A whole number within limits."""
         value = self._take(name, default, "a whole number")
         in_range = type(value) is int and at_least <= value and (at_most is None or value <= at_most)

@@ -13,15 +13,15 @@ SELECT
         WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf'
         AND name NOT IN ('primary_conninfo', 'primary_slot_name', 'synchronous_standby_names')) AS overridden,
     (SELECT jsonb_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid WHERE rolcanlogin) AS verifiers,
-    (SELECT coalesce(jsonb_object_agg(rolname, power), '{}')
+    (SELECT coalesce(jsonb_object_agg(rolname, privilege), '{}')
         FROM pg_roles,
         LATERAL (SELECT CASE WHEN rolsuper THEN 'a superuser' WHEN rolreplication THEN 'a replication role, which can copy all data'
             ELSE (SELECT 'a member of ' || string_agg(granted.rolname, ', ' ORDER BY granted.rolname)
             FROM pg_roles AS granted
             WHERE (granted.rolsuper OR granted.rolname IN (
                 'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'))
-            AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS power) AS privilege
-        WHERE rolcanlogin AND power IS NOT NULL) AS powers,
+            AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS privilege) AS role_privilege
+        WHERE rolcanlogin AND privilege IS NOT NULL) AS privileges,
     (SELECT jsonb_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database) AS databases,
     (SELECT coalesce(array_agg(path ORDER BY path), '{}')
         FROM unnest(ARRAY['.clone', '.clone.hba']) AS suffix,

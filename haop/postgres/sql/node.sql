@@ -18,7 +18,7 @@ SELECT
         ELSE extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp())::float8
     END AS lag_seconds,
     receiver.status AS receiver,
-    startup.wait_event AS replay_awaits,
+    startup.wait_event AS replay_wait_event,
     CASE WHEN recovering THEN nullif(current_setting('recovery_min_apply_delay'), '0') END AS delay,
     CASE WHEN recovering THEN current_setting('primary_conninfo') END AS upstream,
     CASE WHEN NOT recovering THEN coalesce(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from haop.errors import HaopError
 from haop.etcd import client
 from haop.model.config.hosts import VOTER
-from haop.model.service import Ending, LogLine, Problem
+from haop.model.service import LastExit, LogLine, Problem
 from haop.postgres import log
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def exit_reason(state: Mapping[str, Any]) -> str | None:
     return f"exit code {state['ExitCode']}" + (f": {state['Error']}" if state["Error"] else "")
 
 
-def ending(name: str, container: Mapping[str, Any]) -> Ending | None:
+def ending(name: str, container: Mapping[str, Any]) -> LastExit | None:
     """An unexpected exit of a container; None if there was none."""
     state = container["State"]
     if state["FinishedAt"].startswith(_ZERO_TIME):
@@ -43,7 +43,7 @@ def ending(name: str, container: Mapping[str, Any]) -> Ending | None:
         reason = f"unexpected exit; restarted {container['RestartCount']} times"
     else:
         return None
-    return Ending(moment(state["FinishedAt"]), name, reason)
+    return LastExit(moment(state["FinishedAt"]), name, reason)
 
 
 def moment(text: str) -> datetime:

@@ -10,7 +10,7 @@ from haop import features
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
-from haop.postgres.log import complaints
+from haop.postgres.log import startup_errors
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
 from haop.runtimes.local import processes
@@ -160,7 +160,7 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
     path = PurePosixPath("/tmp/postgresql.conf")  # noqa: S108 - in a temporary container
     argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
     if problem := containers.try_out(image, argv, path, settings):
-        reason = complaints(problem).replace(str(path), "stack/postgresql.conf")
+        reason = startup_errors(problem).replace(str(path), "stack/postgresql.conf")
         hint = "correct [postgres.parameters] in haop.toml"
         raise Refused(f"PostgreSQL rejects its settings: {reason}", hint=hint)
 

@@ -21,7 +21,7 @@ from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.spec import ClusterSpec
-from haop.model.service import ENDED, Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import ENDED, Endpoint, Exit, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import STATE, Project
 from haop.runtimes import fence_marker
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
@@ -327,7 +327,7 @@ class ComposeRuntime(Runtime):
         """Detects `docker pause`."""
         return self.stack.containers.is_frozen(name)
 
-    def endings(self) -> Sequence[Ending]:
+    def endings(self) -> Sequence[LastExit]:
         """From the containers' last exits; Docker's events are deleted after minutes."""
         found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]
         return [ending for name, container in found if container and (ending := container_logs.ending(name, container))]
@@ -383,7 +383,7 @@ def argv(
     container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
     """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate names."""
-    settings = session.interactive(superuser=superuser, public=spec.compatibility.psql_superuser)
+    settings = session.psql_settings(superuser=superuser, public=spec.compatibility.psql_superuser)
     environment = {
         "HAOP_SECRETS": secrets,
         "HAOP_OWNER": spec.owner,
@@ -391,7 +391,7 @@ def argv(
         "PGPORT": "5432",
         "PGUSER": session.SUPERUSER if superuser else spec.owner,
         "PGDATABASE": spec.database,
-        **authentication.variables(f"{secrets}/ca.crt"),
+        **authentication.verification_variables(f"{secrets}/ca.crt"),
         "PGAPPNAME": "haop psql",
         "PGOPTIONS": session.options(settings),
     }

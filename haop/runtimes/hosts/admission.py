@@ -37,7 +37,7 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
     def ask(stack: HostStack) -> None:
         _ = stack.containers.client  # fails early, so that an unreachable host is not queried again
         lists.extend(map(stack.admitted, _created(project, stack)))
-        operator, seen[f"{admission.HOST}{stack.host.address}"] = stack.sources
+        operator, seen[f"{admission.HOST_PREFIX}{stack.host.address}"] = stack.sources
         own.update(operator)
 
     on_each(stacks, ask)
@@ -46,19 +46,19 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
 
 def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
     """Write the result of `wanted` to the nodes on reachable hosts, and reload the running nodes."""
-    places, admitted = project.spec.hosts, admission.current(wanted(project, stacks, guests), _mark(project))
+    places, admitted = project.spec.hosts, admission.without_revoked(wanted(project, stacks, guests), _mark(project))
 
     def write(stack: HostStack) -> None:
         for node in _created(project, stack):
             if not (settings := stack.containers.files.read(node, FILES / PATRONI)):
                 continue
             if (before := stack.admitted(node)) != admitted:
-                stack.containers.files.put(node, FILES, packed({admission.FILE: admission.written(admitted)}, 0))
-            lines = admission.lines(admitted, places)
-            if lines != admission.lines(before, places) or not all(line.encode() in settings for line in lines):
-                stack.amend(node, PATRONI, lambda text: admission.applied(text, admitted, places))
+                stack.containers.files.put(node, FILES, packed({admission.FILE: admission.serialise(admitted)}, 0))
+            lines = admission.hba_lines(admitted, places)
+            if lines != admission.hba_lines(before, places) or not all(line.encode() in settings for line in lines):
+                stack.amend(node, PATRONI, lambda text: admission.apply_to_patroni_config(text, admitted, places))
                 # Only for new lines: `haop up` reloads later, once the servers have the passwords of these files.
-                if not {*lines} <= {*admission.lines(before, places)}:
+                if not {*lines} <= {*admission.hba_lines(before, places)}:
                     _reload(project, stack, node, lines)
 
     on_each(stacks, write)

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from haop.errors import Degraded, HaopError, HostSilent, Refused
 from haop.model import admission
-from haop.model.config.hosts import EVERY, VOTER, WATCHER, ports_on
+from haop.model.config.hosts import ALL_ADDRESSES, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
-from haop.model.service import Ending, Endpoint, Exit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import Endpoint, Exit, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
@@ -55,7 +55,7 @@ class HostsRuntime(Runtime):
     @property
     def networks(self) -> Sequence[str]:
         """The networks from `haop.toml`; `admit` adds the operators' addresses on the hosts."""
-        return admission.named(self._places)
+        return admission.configured_networks(self._places)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The address of the node's host, and the node's port."""
@@ -271,7 +271,7 @@ class HostsRuntime(Runtime):
         """False: the node runs on another machine's kernel."""
         return False
 
-    def endings(self) -> Sequence[Ending]:
+    def endings(self) -> Sequence[LastExit]:
         """From the containers' last exits, on the hosts that answer."""
         names = filter(self._exists, (node.name for node in self._spec.nodes))
         found = ((name, self._stack(name).containers.inspect(name)) for name in names)
@@ -307,7 +307,7 @@ class HostsRuntime(Runtime):
     def lend(self, place: Endpoint) -> Iterator[Endpoint]:
         """Uses `ssh -R`: on each host, the same port on loopback leads to the server."""
         taken = [node.name for node in self._spec.nodes if node.port == place.port]
-        if taken and any(host.bound == EVERY for host in self._places.machines):
+        if taken and any(host.listen_address == ALL_ADDRESSES for host in self._places.machines):
             hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
             raise Refused(f"port {place.port} of {taken[0]} is also that of the server to be copied", hint=hint)
         with ExitStack() as opened:

@@ -146,7 +146,7 @@ class HostStack:
 
     def admitted(self, node: str) -> admission.Admitted:
         """The addresses that a node allows in addition to those of `haop.toml`. The node must have a container."""
-        return admission.parsed(self.containers.files.read(node, FILES / admission.FILE))
+        return admission.parse(self.containers.files.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
@@ -155,7 +155,9 @@ class HostStack:
         shared = {each.name: each.read_text(encoding="utf-8") for each in scripts}
         secrets = {str(path): text for path, text in service.secrets.items()}
         if service.kind is Kind.NODE:
-            secrets[PATRONI] = admission.applied(secrets[PATRONI], self.admitted(service.name), self._places)
+            secrets[PATRONI] = admission.apply_to_patroni_config(
+                secrets[PATRONI], self.admitted(service.name), self._places
+            )
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
         if self.containers.files.read(service.name, FILES / _DIGEST) == digest.encode():
             return False

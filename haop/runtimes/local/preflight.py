@@ -13,7 +13,7 @@ from pathlib import Path
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import NodeSpec
 from haop.postgres.binaries import Installation
-from haop.postgres.log import complaints
+from haop.postgres.log import startup_errors
 from haop.project import Project
 from haop.runtimes.local import processes
 from haop.system import private_files
@@ -97,7 +97,7 @@ def check_settings(settings: str, found: Installation) -> None:
         try:
             run(argv, run_as=found.run_as, cwd=Path("/"))
         except CommandFailed as error:
-            errors = complaints(error.message.partition(": ")[2]).replace(file.name, "stack/postgresql.conf")
+            errors = startup_errors(error.message.partition(": ")[2]).replace(file.name, "stack/postgresql.conf")
             hint = "correct [postgres.parameters] in haop.toml"
             raise Refused(f"PostgreSQL rejects its settings: {errors}", hint=hint) from error
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar, Self
 
-from haop.model.config.sidecar import Sidecar, Surroundings
+from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import Table
 from haop.model.service import Service
 
@@ -20,9 +20,9 @@ class Echo(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        return cls(port=table.whole("port", at_least=1)) if given else None
+        return cls(port=table.integer("port", at_least=1)) if given else None
 
-    def service(self, around: Surroundings) -> Service:
+    def service(self, context: SidecarContext) -> Service:
         script = {"echo.sh": Path(__file__).with_name("echo.sh")}
         return Service(
             name=self.name,
@@ -31,7 +31,7 @@ class Echo(Sidecar):
             files=script,
             port=self.port,
             listens_on=7,
-            environment={"NODES": ",".join(around.nodes)},
+            environment={"NODES": ",".join(context.nodes)},
         )
 
 
