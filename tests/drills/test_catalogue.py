@@ -18,7 +18,6 @@ from haop.model.health import Health
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import intent
-from haop.runtimes.local import processes
 from haop.system import pids
 from tests import support
 from tests.backup.support import archived, take_backup, write
@@ -124,7 +123,7 @@ def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, mon
         signal_to(*arguments)
 
     support.await_health(shop)
-    monkeypatch.setattr(processes, "signal_to", late)
+    monkeypatch.setattr(pids, "signal_to", late)
     report = DrillRun(shop, find("guard-killed"), Quiet()).run()
     assert report.verdict.result is Result.PASSED, report.verdict.reasons
     order = ["guard killed", "promoted"]
