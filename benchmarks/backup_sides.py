@@ -18,7 +18,7 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.postgres.binaries import installation
 from haop.runtimes.base import RESTORED
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -30,9 +30,10 @@ from pathlib import Path
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.project import load
-Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), UNSEEN).beside(sys.argv[2], UNSEEN, "primary", "")
+recovery = Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), NO_PROGRESS)
+recovery.beside(sys.argv[2], NO_PROGRESS, "primary", "")
 """
 _BARMAN = """
 [barman]
@@ -115,7 +116,7 @@ class Haop:
         return self._copy
 
     def discard(self) -> None:
-        discard_unplaced(self._cluster, UNSEEN)
+        discard_unplaced(self._cluster, NO_PROGRESS)
 
 
 class _Peer:

@@ -28,7 +28,7 @@ from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.operations.init import InitOptions, initialise
 from haop.postgres.connection import Login, open_connection
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from tests import support
 
 WARM_UP_SECONDS = 1.0
@@ -92,7 +92,7 @@ def limit(cluster: Cluster, *, again: bool) -> float:
             time.sleep(0.001)
         seconds = time.perf_counter() - begun
     support.streaming(cluster).data.fence(old)
-    cluster.engine.rejoin(old).run(UNSEEN, ignore_event)
+    cluster.engine.rejoin(old).run(NO_PROGRESS, ignore_event)
     return seconds
 
 

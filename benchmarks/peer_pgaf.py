@@ -147,7 +147,7 @@ def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
     """
     if shutil.which("pg_autoctl") is None:
         raise Refused("there is no pg_auto_failover", hint="apt-get install postgresql-15-auto-failover")
-    run_as = preflight.choose(None, folder / "db1")
+    run_as = preflight.choose_user(None, folder / "db1")
     if run_as.switches:
         os.chown(folder, run_as.uid, run_as.gid)
     with ExitStack() as stack:

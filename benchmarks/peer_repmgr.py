@@ -105,7 +105,7 @@ def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: boo
 
 def _prepared(bindir: Path, folder: Path, *, services: bool, automatic: bool) -> RepmgrPeer:
     """Write the configuration, passwords and the `ssh` of the nodes' user."""
-    run_as = preflight.choose(None, folder / "db1")
+    run_as = preflight.choose_user(None, folder / "db1")
     nodes = {f"db{number}": Endpoint(HOST, port) for number, port in enumerate(free_ports(2), start=1)}
     admin = Login(user="repmgr", password=secrets.token_urlsafe())
     files = {

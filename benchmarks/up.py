@@ -46,7 +46,7 @@ def haop_up(root: Path, system: Installation) -> float:
 
 def bare(root: Path, system: Installation) -> float:
     """The duration of the equivalent manual commands, with haop's checksums and locale."""
-    user = preflight.choose(None, root)
+    user = preflight.choose_user(None, root)
     root.mkdir()
     if user.switches:
         shutil.chown(root, user.uid, user.gid)

@@ -4,7 +4,7 @@
     ├── Refused              exit 2: nothing was changed
     │   └── BadConfiguration         names the file, the key and what was expected
     ├── CommandFailed        exit 1: an external program failed; with its last output
-    ├── HostSilent           exit 1: a machine, or its Docker engine, does not answer
+    ├── HostUnreachable      exit 1: a machine, or its Docker engine, does not answer
     ├── DeadlineExceeded     exit 1: a timeout: what was awaited, and for how long
     ├── Degraded             exit 3: it works, but not as configured
     └── NoPrimary            exit 4: no primary, or two; a drill could not start
@@ -51,7 +51,7 @@ class ConnectionFailed(HaopError):
     """A server did not answer or refused the connection; the message has the reason in one line."""
 
 
-class HostSilent(HaopError):
+class HostUnreachable(HaopError):
     """A machine, or its Docker engine, does not answer: the state of its services is unknown."""
 
 

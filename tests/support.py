@@ -37,10 +37,10 @@ from haop.runtimes.local.processes import port_holder
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.privileges import RunAs
 from haop.system.programs import run
-from haop.system.progress import UNSEEN, Unseen
+from haop.system.progress import NO_PROGRESS, NoProgress
 from haop.system.waiting import wait_until
 
-Quiet = Unseen  # progress steps that print nothing
+Quiet = NoProgress  # progress steps that print nothing
 # Tests do not need to survive a power cut of this machine.
 QUICK = {"fsync": "off", "max_wal_size": "64MB", "min_wal_size": "32MB", "shared_buffers": "16MB"}
 
@@ -55,12 +55,12 @@ def installed_majors() -> list[int]:
 def runnable_bindir(major: int, run_as: RunAs, folder: Path) -> Path:
     """A bindir that the user can run: the installed one, or a copy below `folder`."""
     found = installation(major, None)
-    return found.bindir if _can_run(found.bindir, run_as) else preflight.copied(found, folder)
+    return found.bindir if _can_run(found.bindir, run_as) else preflight.copy_package(found, folder)
 
 
 def needs_a_copy(major: int) -> bool:
     """Whether the servers' user cannot run that PostgreSQL in place, for example below root's home."""
-    return not _can_run(installation(major, None).bindir, preflight.choose(None, Path("/nonexistent")))
+    return not _can_run(installation(major, None).bindir, preflight.choose_user(None, Path("/nonexistent")))
 
 
 def _can_run(bindir: Path, run_as: RunAs) -> bool:
@@ -195,7 +195,7 @@ def add_special_characters(root: Path) -> None:
     env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.*$", lambda line: line[0] + SPECIAL_CHARACTERS, env.read_text()))
 
 
-class StopNodeAtStep(Unseen):
+class StopNodeAtStep(NoProgress):
     """Stops a node during `up`, as a late stop request from a command that was just killed would."""
 
     def __init__(self, cluster: Cluster, step: str, node: str | None = None) -> None:
@@ -243,7 +243,7 @@ def destroy(cluster: Cluster) -> None:
     process.stop(cluster.project)
     crash(cluster)
     if cluster.project.spec.deployment.in_containers:
-        cluster.runtime.down(volumes=True, say=lambda _: None)
+        cluster.runtime.down(volumes=True, report=lambda _: None)
         return
     for node in cluster.project.spec.nodes:
         data.release(cluster.project.state / "local" / node.name / "data", local(cluster).run_as)
@@ -339,7 +339,7 @@ def chown_to_server_user(cluster: Cluster) -> None:
 def delete_data(cluster: Cluster, node: str) -> None:
     """Delete a stopped node's data directory and its fence marker."""
     run_shell_on_node(cluster, node, 'rm -rf "$PGDATA" "$PGDATA.fence"')
-    assert not streaming(cluster).data.holds(node, PurePosixPath("PG_VERSION"))
+    assert not streaming(cluster).data.has_file(node, PurePosixPath("PG_VERSION"))
 
 
 def local(cluster: Cluster) -> LocalRuntime:
@@ -392,7 +392,7 @@ def streaming(cluster: Cluster) -> StreamingEngine:
 
 def promote_without_salvage(cluster: Cluster) -> Promotion:
     """Fail over, and leave the WAL that only the dead primary has on its disk."""
-    return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(UNSEEN, ignore_event)
+    return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(NO_PROGRESS, ignore_event)
 
 
 def primary_of(cluster: Cluster) -> str:

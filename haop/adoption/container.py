@@ -13,7 +13,7 @@ from docker.errors import APIError, NotFound
 
 from haop.adoption.record import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
 from haop.docker.containers import GUEST, IDENTITY
-from haop.docker.engine import connect, run_inside, translated
+from haop.docker.engine import connect, run_inside, translate_errors
 from haop.docker.volumes import users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
@@ -54,7 +54,7 @@ class Foreign:
         Raises:
             Refused: no container matches, or several do.
         """
-        with translated("list containers"):
+        with translate_errors("list containers"):
             listed: list[dict[str, Any]] = self._client.containers(all=True)
         named = [
             c
@@ -75,7 +75,7 @@ class Foreign:
                 raise Refused(f"several containers match '{reference}': {names}", hint=hint)
             hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
             raise Refused(f"there is no container '{reference}'", hint=hint)
-        with translated(f"inspect {reference}"):
+        with translate_errors(f"inspect {reference}"):
             return self._describe(self._client.inspect_container(found[0]["Id"]))
 
     def _describe(self, found: Mapping[str, Any]) -> OldContainer:
@@ -191,19 +191,19 @@ class Foreign:
     def tag(self, old: OldContainer, name: str) -> None:
         """Tag the image that the container runs."""
         repository, _, tag = name.partition(":")
-        with translated(f"tag the image of {old.name}"):
+        with translate_errors(f"tag the image of {old.name}"):
             self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
 
     def stop(self, container: str) -> None:
         """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes."""
-        with translated("stop the container"), suppress(NotFound):
+        with translate_errors("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
             self._client.stop(container, timeout=_STOP_SECONDS)
 
     def start(self, container: str, restart: str) -> None:
         """Start the container with its former restart policy."""
         name, _, count = restart.partition(":")
-        with translated("start the container"):
+        with translate_errors("start the container"):
             policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
             self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
             self._client.start(container)
@@ -239,7 +239,7 @@ class Foreign:
     def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
-        with translated(f"move the data in {taken.volume}"):
+        with translate_errors(f"move the data in {taken.volume}"):
             helper = self._client.create_container(
                 image,
                 ["-c", script],
@@ -258,7 +258,7 @@ class Foreign:
     def _variables(self, found: Mapping[str, Any]) -> tuple[str, ...]:
         configs = [found["Config"]]
         if stack := (found["Config"]["Labels"] or {}).get(_STACK):
-            with translated(f"inspect the containers of {stack}"), suppress(NotFound):
+            with translate_errors(f"inspect the containers of {stack}"), suppress(NotFound):
                 listed = self._client.containers(filters={"label": f"{_STACK}={stack}"})
                 configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
         return tuple(dict.fromkeys(entry.partition("=")[2] for config in configs for entry in config["Env"] or ()))
@@ -268,7 +268,7 @@ class Foreign:
         return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})})
 
     def _shell(self, container: str, script: str, user: str, variables: Mapping[str, str] | None = None) -> str:
-        with translated("run a program in the container"):
+        with translate_errors("run a program in the container"):
             done = run_inside(self._client, container, ["sh", "-c", script], user=user, variables=variables)
         if done.code:
             last = done.err.strip().splitlines()[-2:]
@@ -285,7 +285,7 @@ class Foreign:
 
     def _image(self, name: str, identity: str) -> str:
         """An exact reference to this image: a tag may move to an image whose libraries sort text differently."""
-        with translated(f"inspect the image {name}"):
+        with translate_errors(f"inspect the image {name}"):
             image = self._client.inspect_image(identity)  # type: ignore[no-untyped-call]
         repository = name.partition("@")[0].rpartition(":")[0] or name
         digests = image["RepoDigests"] or []
@@ -300,7 +300,7 @@ class Foreign:
         listed: dict[str, Mapping[str, Any]] = {}
         for network in found["NetworkSettings"]["Networks"]:
             if network not in _SHARED_NETWORKS:
-                with translated(f"inspect the network {network}"):
+                with translate_errors(f"inspect the network {network}"):
                     listed |= {c["Id"]: c for c in self._client.containers(filters={"network": network})}
         return [each for key, each in listed.items() if key != found["Id"]]
 

@@ -92,7 +92,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
             if state.override:
                 docker.remove_volume(f"{state.override.project.name}_haop-empty")
             if cluster.project.stack.exists():
-                cluster.runtime.down(volumes=True, say=lambda _: None)
+                cluster.runtime.down(volumes=True, report=lambda _: None)
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
     (root / "haop.toml").rename(root / "haop.toml.undone")

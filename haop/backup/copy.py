@@ -22,7 +22,7 @@ from haop.operations import down, init, render
 from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, Project, rendering
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import UNSEEN, Progress
+from haop.system.progress import NO_PROGRESS, Progress
 
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
 
@@ -78,7 +78,7 @@ def _new_project(source: Cluster, folder: Path, options: InitOptions) -> Iterato
         yield cluster
     except BaseException:
         with suppress(HaopError):
-            down.down(cluster, UNSEEN, volumes=True, report=lambda _: None)
+            down.down(cluster, NO_PROGRESS, volumes=True, report=lambda _: None)
         shutil.rmtree(folder, ignore_errors=True)
         if existed:
             folder.mkdir(exist_ok=True)

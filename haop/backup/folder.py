@@ -6,7 +6,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.backup.config import Archive
 from haop.cluster import Cluster
-from haop.errors import HostSilent, Refused
+from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import layout
 from haop.model.service import State
 
@@ -70,7 +70,7 @@ def check_on_host(cluster: Cluster) -> None:
     if not isinstance(archive, Archive) or not spec.hosts:
         return
     version_files = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
-    with suppress(HostSilent):
+    with suppress(HostUnreachable):
         if any(cluster.runtime.containers(name).files.read(name, path) for name, path in version_files.items()):
             return
         if cluster.runtime.containers(Archive.name).files.read(Archive.name, PurePosixPath(archive.repository, _MARK)):

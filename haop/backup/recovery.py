@@ -158,7 +158,7 @@ class Recovery:
             try:
                 with concise_errors():
                     words = ("recover", *map(str, arguments), str(self.repository.highest), *purpose)
-                    yield from self.service.run_apart(words, on_line, node=node)
+                    yield from self.service.run_isolated(words, on_line, node=node)
             except HaopError as error:
                 if not damaged:
                     raise
@@ -225,7 +225,7 @@ def discard_unplaced(cluster: Cluster, progress: Progress) -> None:
 
 def _discard(service: BackupService, node: str) -> None:
     with concise_errors():
-        for _ in service.run_apart(("discard-copy",), lambda _: None, node=node):
+        for _ in service.run_isolated(("discard-copy",), lambda _: None, node=node):
             pass
 
 

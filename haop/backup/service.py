@@ -14,7 +14,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import Service, State
 from haop.operations import render
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
 _SCRIPT = "backup.sh"
@@ -57,14 +57,14 @@ class BackupService:
         """
         with concise_errors():
             if self.apart:
-                return b"".join(self.run_apart(arguments, lambda _: None)).decode(errors="replace")
+                return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
             return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
 
-    def run_apart(
+    def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Run the script outside the running service, and yield its output."""
-        return self.cluster.runtime.run_apart(self.service, (*self.subrepository, *arguments), listen, node=node)
+        return self.cluster.runtime.run_isolated(self.service, (*self.subrepository, *arguments), listen, node=node)
 
     def read(self, *, alone: bool = False) -> Repository:
         """The repository's contents. Unless `alone`, the script first waits briefly for the primary's newest WAL.
@@ -101,7 +101,7 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
         return
     render.write(cluster.project, cluster.stack())
     service = cluster.services()[name]
-    cluster.runtime.create({name: service}, UNSEEN.step)
+    cluster.runtime.create({name: service}, NO_PROGRESS.step)
     cluster.runtime.start(service)
     try:
         yield

@@ -27,7 +27,7 @@ def inspect(cluster: Cluster, node: str) -> DiskFacts | Gap:
     from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
     try:
-        return examination.place(cluster.runtime.containers(node), node)
+        return examination.data_directory(cluster.runtime.containers(node), node)
     except HaopError as error:
         return Gap(f"{node}: {error.message}")
 

@@ -82,7 +82,7 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
             environment = {**os.environ, **_libpq_environment(cluster, node, superuser=superuser), "PGPASSFILE": path}
             return hand_over((str(program), *arguments), environment=environment)
     terminal = sys.stdin.isatty() and sys.stdout.isatty()
-    if argv := runtime.psql_within(node, arguments, superuser=superuser, terminal=terminal):
+    if argv := runtime.psql_in_container(node, arguments, superuser=superuser, terminal=terminal):
         return hand_over(argv, environment=os.environ)
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 

@@ -12,9 +12,24 @@ from haop.system.programs import run, watch
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
 _OLDEST = (2, 20)
 # The variables that `docker` needs. No others: a POSTGRES_PASSWORD in the operator's shell would override .env.
-_KEPT = ("HOME", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH",
-         "DOCKER_BUILDKIT", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "SSH_AUTH_SOCK", "HTTP_PROXY", "HTTPS_PROXY",
-         "NO_PROXY", "http_proxy", "https_proxy", "no_proxy")  # fmt: skip
+_PASSED_ENV = (
+    "HOME",
+    "DOCKER_HOST",
+    "DOCKER_CONTEXT",
+    "DOCKER_CONFIG",
+    "DOCKER_TLS_VERIFY",
+    "DOCKER_CERT_PATH",
+    "DOCKER_BUILDKIT",
+    "XDG_RUNTIME_DIR",
+    "XDG_CONFIG_HOME",
+    "SSH_AUTH_SOCK",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
+)
 
 
 class Compose:
@@ -24,15 +39,17 @@ class Compose:
         self._engine = {"DOCKER_HOST": engine} if engine else {}
         self._argv = ("docker", "compose", "--env-file", str(env), "--file", str(file), "--progress", "plain")
 
-    def run(self, *arguments: str, say: Callable[[str], None]) -> None:
-        """Run a Compose command; `say` gets each line of its progress.
+    def run(self, *arguments: str, report: Callable[[str], None]) -> None:
+        """Run a Compose command; `report` receives each line of its progress.
 
         Raises:
             CommandFailed: with the last lines of its output.
         """
-        watch((*self._argv, *arguments), say, environment=_environment() | self._engine)
+        watch((*self._argv, *arguments), report, environment=_environment() | self._engine)
 
-    def build(self, services: Sequence[Service], has_image: Callable[[str], bool], say: Callable[[str], None]) -> None:
+    def build(
+        self, services: Sequence[Service], has_image: Callable[[str], bool], report: Callable[[str], None]
+    ) -> None:
         """Build each missing image once, for its first service: with BuildKit two builds of one tag fail at times.
 
         Raises:
@@ -40,7 +57,7 @@ class Compose:
         """
         builders = {each.image: each.name for each in reversed(services) if each.build and each.image}
         if names := [name for image, name in builders.items() if not has_image(image)]:
-            self.run("build", *names, say=say)
+            self.run("build", *names, report=report)
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""
@@ -48,13 +65,13 @@ class Compose:
         return dict(line.split() for line in output.splitlines() if line.strip())
 
 
-def pull(image: str, engine: str, say: Callable[[str], None]) -> None:
+def pull(image: str, engine: str, report: Callable[[str], None]) -> None:
     """Pull an image on that engine, with the logins of the `docker` command.
 
     Raises:
         CommandFailed: with the last lines of its output.
     """
-    watch(("docker", "pull", image), say, environment=_environment() | {"DOCKER_HOST": engine})
+    watch(("docker", "pull", image), report, environment=_environment() | {"DOCKER_HOST": engine})
 
 
 def check_version() -> None:
@@ -74,4 +91,4 @@ def check_version() -> None:
 
 
 def _environment() -> dict[str, str]:
-    return {name: os.environ[name] for name in _KEPT if name in os.environ}
+    return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}

@@ -14,7 +14,7 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 
 from haop.docker import kernel
-from haop.docker.engine import connect, run_inside, settled, translated
+from haop.docker.engine import connect, run_inside, translate_errors, with_retries
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
@@ -24,7 +24,7 @@ from haop.system.waiting import meanwhile, wait_until
 # A program installs its signal handlers a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)
 _BUSY_SECONDS = 1.0  # for this long after a container's exit, Docker may not answer requests about it
-_END_SECONDS = 5.0
+_EXIT_SECONDS = 5.0
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"
@@ -55,11 +55,11 @@ class Containers:
         self.identity = identity  # None: do not check which cluster a container belongs to
         self.clock = clock
         self._ids: dict[str, str] = {}
-        self._first_processes: dict[str, int] = {}  # by service, from the last inspection; 0 if it was not running
+        self._init_pids: dict[str, int] = {}  # by service, from the last inspection; 0 if it was not running
         self._client: docker.APIClient | None = None
         self._lock = threading.Lock()
-        self._kernel_shows = False  # whether a container's processes were ever visible in this machine's /proc
-        self._ended: dict[int, float] = {}  # by init PID: when its exit was first noticed
+        self._processes_visible = False  # whether a container's processes were ever visible in this machine's /proc
+        self._exited_at: dict[int, float] = {}  # by init PID: when its exit was first noticed
         self._digests: dict[str, str] = {}  # by image ID, which identifies the content
         self._volumes = VolumeCache()
 
@@ -79,9 +79,9 @@ class Containers:
 
     def inspect(self, service: str) -> dict[str, Any] | None:
         """Docker's details of the container; None if it does not exist or is being removed."""
-        with translated(f"inspect {service}"):
+        with translate_errors(f"inspect {service}"):
             for _ in range(2):  # the second time if the container was removed or recreated meanwhile
-                if not (found := self.known(service)):
+                if not (found := self.cached_id(service)):
                     return None
                 try:
                     details = dict(self.client.inspect_container(found))
@@ -89,7 +89,7 @@ class Containers:
                     self._ids.pop(service, None)
                     continue
                 if details["State"]["Status"] not in _REMOVAL_STATES:
-                    self._first_processes[service] = details["State"]["Pid"]
+                    self._init_pids[service] = details["State"]["Pid"]
                     return details
                 self._await_removal(service, found)
         return None
@@ -120,18 +120,18 @@ class Containers:
         Raises:
             HaopError: the service has no container.
         """
-        if not (found := self.known(service)):
+        if not (found := self.cached_id(service)):
             raise HaopError(f"{service} has no container", hint="create it: haop up")
         return found
 
-    def known(self, service: str) -> str | None:
+    def cached_id(self, service: str) -> str | None:
         """The ID of the service's container, or None. It may be out of date if the container was just removed."""
         return self._ids.get(service) or self._find(service)
 
     def exists(self, service: str) -> bool:
         """Whether the service has a container, uncached. Docker answers this also during the container's teardown."""
         self._ids.pop(service, None)
-        with translated(f"look for {service}"):
+        with translate_errors(f"look for {service}"):
             return self._find(service) is not None
 
     def require(self, service: str) -> None:
@@ -143,9 +143,9 @@ class Containers:
 
     def _find(self, service: str) -> str | None:
         # Without one-off containers: `docker compose run db1 ...`.
-        is_guest, lasting = service in self._guests, "com.docker.compose.oneoff=False"
+        is_guest, not_oneoff = service in self._guests, "com.docker.compose.oneoff=False"
         labels = [f"{GUEST}={self.project}"] if is_guest else [f"{_PROJECT}={self.project}", f"{_SERVICE}={service}"]
-        listed = self.client.containers(all=True, filters={"label": [*labels, lasting]})
+        listed = self.client.containers(all=True, filters={"label": [*labels, not_oneoff]})
         if is_guest:
             own = [each for each in listed if each["Labels"].get(_ADOPTED) == each["Labels"].get(_PROJECT)]
             listed = own[:1]  # the newest: Compose creates the next one before it removes the last
@@ -164,7 +164,7 @@ class Containers:
         Raises:
             Refused: there are such containers.
         """
-        with translated("list containers"):
+        with translate_errors("list containers"):
             listed = self.client.containers(all=True, filters={"label": f"{_PROJECT}={self.project}"})
         self._check(listed)
 
@@ -180,48 +180,48 @@ class Containers:
     def start(self, service: str) -> None:
         """Start a container, unless it is running. One that waits for a restart by Docker is started at once."""
         found = self.inspect(service)
-        with translated(f"start {service}"):
+        with translate_errors(f"start {service}"):
             if found and found["State"]["Restarting"]:
                 self.client.stop(found["Id"], timeout=0)
             self.client.start(self.id(service))
 
-    def stop(self, service: str, seconds: int, *, insist: bool = False) -> None:
+    def stop(self, service: str, seconds: int, *, repeat_signal: bool = False) -> None:
         """Send the container's stop signal, and SIGKILL after a timeout.
 
         Args:
             service: the name of the service.
             seconds: the timeout.
-            insist: send the signal repeatedly, to a program that accepts that. Process 1 of a container ignores signals
-                without a handler, and a program that has just started has none yet.
+            repeat_signal: send the signal repeatedly, to a program that accepts that. Process 1 of a container ignores
+                signals without a handler, and a program that has just started has none yet.
         """
-        with translated(f"stop {service}"), self._insisting(service) if insist else nullcontext():
+        with translate_errors(f"stop {service}"), self._repeating_signal(service) if repeat_signal else nullcontext():
             self.client.stop(self.id(service), timeout=seconds)
 
-    def _insisting(self, service: str) -> AbstractContextManager[None]:
+    def _repeating_signal(self, service: str) -> AbstractContextManager[None]:
         container = self.id(service)
         number = self.client.inspect_container(container)["Config"].get("StopSignal") or "SIGTERM"
 
-        def insist() -> None:
+        def send() -> None:
             with suppress(DockerException):  # it has stopped, or the stop itself reports the error
                 self.client.kill(container, signal=number)
 
-        return meanwhile(insist, _RETRY_SECONDS, name=f"stop of {service}")
+        return meanwhile(send, _RETRY_SECONDS, name=f"stop of {service}")
 
     def kill(self, service: str) -> None:
         """Kill a container, if it is running. Docker does not restart it."""
-        with translated(f"kill {service}"):
+        with translate_errors(f"kill {service}"):
             self._kill(self.id(service))
 
-    def kill_users(self, service: str) -> None:
+    def kill_volume_users(self, service: str) -> None:
         """Kill every container that mounts the service's volume, including its own.
 
         Raises:
             HaopError: one of them is still running.
         """
-        volume, first = self._volume(service), self._first_processes.get(service)
+        volume, init_pid = self._volume(service), self._init_pids.get(service)
         hint = "do not promote another node while it is running"
-        with translated(f"kill the containers that use the volume of {service}"):
-            if own := self.known(service):
+        with translate_errors(f"kill the containers that use the volume of {service}"):
+            if own := self.cached_id(service):
                 kernel.kill(own)
             for last in (False, False, True):
                 if not (running := users(self.client, volume)):
@@ -232,31 +232,31 @@ class Containers:
                 for container in running:
                     self._kill(container["Id"])
         wait_until(
-            lambda: not (own and first and kernel.is_of(first, own)),
-            deadline=_END_SECONDS,
+            lambda: not (own and init_pid and kernel.belongs_to(init_pid, own)),
+            deadline=_EXIT_SECONDS,
             clock=self.clock,
-            waiting_for=f"process {first} of {service} to end, which Docker reports as ended",
+            waiting_for=f"process {init_pid} of {service} to end, which Docker reports as ended",
             hint=hint,
         )
 
-    def has_lost_its_first_process(self, service: str) -> bool:
+    def init_process_exited(self, service: str) -> bool:
         """Whether the init process from the last inspection has exited. The container may have restarted since."""
-        own, process = self.known(service), self._first_processes.get(service)
-        return bool(own and process and not kernel.is_of(process, own))
+        own, process = self.cached_id(service), self._init_pids.get(service)
+        return bool(own and process and not kernel.belongs_to(process, own))
 
     def is_frozen(self, service: str) -> bool:
         """Whether the container's cgroup is frozen; False if containers are not visible to this kernel."""
-        own, process = self.known(service), self._first_processes.get(service)
+        own, process = self.cached_id(service), self._init_pids.get(service)
         return bool(own and process and kernel.is_frozen(process, own))
 
-    def has_just_ended(self, service: str, peers: Sequence[str]) -> bool:
-        """Whether the container exited within the last second, according to the kernel; see `shown_dead`."""
-        if not self.has_lost_its_first_process(service):
+    def has_just_exited(self, service: str, peers: Sequence[str]) -> bool:
+        """Whether the container exited within the last second, according to the kernel; see `is_confirmed_dead`."""
+        if not self.init_process_exited(service):
             return False
-        since = self._ended.setdefault(self._first_processes[service], self.clock.monotonic())
-        return self.clock.monotonic() - since < _BUSY_SECONDS and self.shown_dead(service, peers)
+        since = self._exited_at.setdefault(self._init_pids[service], self.clock.monotonic())
+        return self.clock.monotonic() - since < _BUSY_SECONDS and self.is_confirmed_dead(service, peers)
 
-    def shown_dead(self, service: str, peers: Sequence[str]) -> bool:
+    def is_confirmed_dead(self, service: str, peers: Sequence[str]) -> bool:
         """Whether no process uses the service's volume, according to the kernel; False if that is unknown.
 
         Docker takes 0.2 s or more to answer a request about a container that has just exited.
@@ -265,15 +265,17 @@ class Containers:
             service: the name of the service.
             peers: other services. If the processes of one are visible, those of this service would be visible, too.
         """
-        if not self.are_shown(peers) or not (own := self.known(service)) or kernel.runs(own):
+        if not self.visible_to_kernel(peers) or not (own := self.cached_id(service)) or kernel.has_processes(own):
             return False
         return not [each for each in users(self.client, self._volume(service)) if each["Id"] != own]
 
-    def are_shown(self, services: Sequence[str]) -> bool:
+    def visible_to_kernel(self, services: Sequence[str]) -> bool:
         """Whether container processes are visible to this kernel. One visible container proves it."""
-        found = (self.inspect(name) for name in (() if self._kernel_shows else services))
-        self._kernel_shows = self._kernel_shows or any(container and kernel.shows(container) for container in found)
-        return self._kernel_shows
+        found = (self.inspect(name) for name in (() if self._processes_visible else services))
+        self._processes_visible = self._processes_visible or any(
+            container and kernel.is_visible(container) for container in found
+        )
+        return self._processes_visible
 
     def servers(self, service: str) -> list[str]:
         """The containers that run PostgreSQL and mount the service's volume, including its own."""
@@ -295,16 +297,16 @@ class Containers:
                 self.client.stop(container, timeout=0)
 
     def pause(self, service: str) -> None:
-        with translated(f"pause {service}"):
-            settled(lambda: self.client.pause(self.id(service)), self.clock)
+        with translate_errors(f"pause {service}"):
+            with_retries(lambda: self.client.pause(self.id(service)), self.clock)
 
     def unpause(self, service: str) -> None:
-        with translated(f"unpause {service}"):
+        with translate_errors(f"unpause {service}"):
             self.client.unpause(self.id(service))
 
     def set_restart(self, service: str, policy: Literal["no", "unless-stopped"]) -> None:
-        with translated(f"set the restart policy of {service}"):
-            settled(
+        with translate_errors(f"set the restart policy of {service}"):
+            with_retries(
                 lambda: self.client.update_container(self.id(service), restart_policy={"Name": policy}),  # type: ignore[arg-type]  # the count is optional
                 self.clock,
             )
@@ -315,14 +317,14 @@ class Containers:
         Raises:
             HaopError: the program failed.
         """
-        with translated(f"run {argv[0]} in {service}"):
+        with translate_errors(f"run {argv[0]} in {service}"):
             done = run_inside(self.client, self.id(service), argv, user=user)
         if done.code:
             output = f"{done.out}\n{done.err}".strip()
             raise HaopError(f"{argv[0]} in {service} failed with exit code {done.code}: {output}")
         return done.out
 
-    def try_out(self, image: str, argv: list[str], path: PurePosixPath, text: str) -> str | None:
+    def failure_output(self, image: str, argv: list[str], path: PurePosixPath, text: str) -> str | None:
         """Run a program of an image, as its user postgres and with one file, in a temporary container.
 
         Returns:
@@ -339,7 +341,7 @@ class Containers:
         Returns:
             Its exit code and output; None if the image is not on this machine.
         """
-        with translated(f"run {argv[0]} of {image}"):
+        with translate_errors(f"run {argv[0]} of {image}"):
             try:
                 container = self.client.create_container(
                     image, argv[1:], entrypoint=argv[:1], user="postgres", network_disabled=True
@@ -357,7 +359,7 @@ class Containers:
 
     def log(self, service: str, since: datetime | None, *, follow: bool, last: int | None = None) -> Iterator[str]:
         """The lines of a container's log; with `last`, only that many from the end."""
-        with translated(f"read the log of {service}"):
+        with translate_errors(f"read the log of {service}"):
             stream = self.client.logs(
                 self.id(service),
                 stream=True,
@@ -373,17 +375,17 @@ class Containers:
                 yield rest.decode(errors="replace")
 
     def disconnect(self, service: str, network: str) -> None:
-        with translated(f"disconnect {service} from {network}"), suppress(NotFound):
+        with translate_errors(f"disconnect {service} from {network}"), suppress(NotFound):
             self.client.disconnect_container_from_network(self.id(service), network, force=True)
 
     def connect(self, service: str, network: str, aliases: list[str]) -> None:
         """Connect a container to a network; Docker has lost its aliases."""
-        with translated(f"connect {service} to {network}"):
+        with translate_errors(f"connect {service} to {network}"):
             self.client.connect_container_to_network(self.id(service), network, aliases=aliases)
 
     def has_image(self, image: str) -> bool:
         """Whether an image is on this machine."""
-        with translated(f"inspect the image {image}"):
+        with translate_errors(f"inspect the image {image}"):
             try:
                 self.client.inspect_image(image)  # type: ignore[no-untyped-call]
             except NotFound:
@@ -392,7 +394,7 @@ class Containers:
 
     def image_environment(self, image: str) -> Sequence[str]:
         """The variables that an image sets, as NAME=value; none if it is not on this machine."""
-        with translated(f"inspect the image {image}"):
+        with translate_errors(f"inspect the image {image}"):
             try:
                 return self.client.inspect_image(image)["Config"].get("Env") or ()  # type: ignore[no-untyped-call]
             except NotFound:
@@ -401,19 +403,19 @@ class Containers:
     def digest(self, image: str) -> str:
         """The registry's digest of the image with this ID; the ID if it came from no registry."""
         if image not in self._digests:
-            with translated(f"inspect the image {image}"):
+            with translate_errors(f"inspect the image {image}"):
                 digests = self.client.inspect_image(image)["RepoDigests"]  # type: ignore[no-untyped-call]
             self._digests[image] = str(digests[0]).partition("@")[2] if digests else image
         return self._digests[image]
 
     def have_networks(self, *names: str) -> bool:
         """Whether all of these networks exist."""
-        with translated("list networks"):
+        with translate_errors("list networks"):
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
 
     def subnets(self, name: str) -> list[str]:
         """The subnets of a network, in CIDR notation."""
-        with translated(f"inspect the network {name}"):
+        with translate_errors(f"inspect the network {name}"):
             return [each["Subnet"] for each in self.client.inspect_network(name)["IPAM"]["Config"]]
 
     def ensure_network(self, name: str) -> None:
@@ -422,7 +424,7 @@ class Containers:
         Raises:
             Refused: another project has one of that name.
         """
-        with translated(f"create the network {name}"):
+        with translate_errors(f"create the network {name}"):
             found = [network for network in self.client.networks(names=[name]) if network["Name"] == name]
             if not found:
                 self.client.create_network(name, labels={IDENTITY: self.identity or ""})
@@ -432,7 +434,7 @@ class Containers:
 
     def remove_network(self, name: str) -> None:
         """Remove a network of this cluster."""
-        with translated(f"remove the network {name}"):
+        with translate_errors(f"remove the network {name}"):
             for network in self.client.networks(filters={"label": f"{IDENTITY}={self.identity}"}):
                 if network["Name"] == name:
                     self.client.remove_network(network["Id"])
@@ -440,10 +442,10 @@ class Containers:
     def remove(self, service: str) -> None:
         """Remove a container, if there is one."""
         if found := self.inspect(service):
-            with translated(f"remove {service}"), suppress(NotFound):
+            with translate_errors(f"remove {service}"), suppress(NotFound):
                 self.client.remove_container(found["Id"], force=True)
 
-    def _has_made(self, name: str) -> bool:
+    def _was_auto_created(self, name: str) -> bool:
         """Whether Docker auto-created the volume for the stack's container, after the original was deleted."""
         found = self.inspect(name)
         return found is not None and found["Config"]["Labels"].get(IDENTITY) == self.identity
@@ -457,12 +459,12 @@ class Containers:
         if name in self.adopted:
             return exists(self.client, self.adopted[name])
         volume = f"{self.project}_{name}"
-        with translated(f"inspect the volume {volume}"):
+        with translate_errors(f"inspect the volume {volume}"):
             try:
                 labels = self.client.inspect_volume(volume)["Labels"] or {}
             except NotFound:
                 return False
-        if labels.get(IDENTITY) != self.identity and not (not labels and self._has_made(name)):
+        if labels.get(IDENTITY) != self.identity and not (not labels and self._was_auto_created(name)):
             raise Refused(
                 f"the volume {volume} does not belong to this cluster",
                 hint="if it has this cluster's data, restore the .env that it was created with; if another cluster or "

@@ -19,7 +19,7 @@ from docker.utils import kwargs_from_env
 from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
-from haop.errors import DeadlineExceeded, HaopError, HostSilent, Refused
+from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import wait_until
 
@@ -28,7 +28,7 @@ _LOG = logging.getLogger(__name__)
 # API 1.41 is that of Docker 20.10, the oldest version in Debian 12 and Ubuntu 22.04.
 _OLDEST_API = (1, 41)
 _SECONDS = 60
-_SETTLING_SECONDS = 10
+_RETRY_SECONDS = 10
 _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
 _NOT_RUNNING = "start Docker, or install it: https://docs.docker.com/engine/install/"
 
@@ -63,7 +63,7 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
 
 
 @contextmanager
-def translated(what: str) -> Iterator[None]:
+def translate_errors(what: str) -> Iterator[None]:
     """Turns Docker's errors into a `HaopError`: "cannot kill db1: ..."."""
     started = time.monotonic()
     try:
@@ -72,12 +72,14 @@ def translated(what: str) -> Iterator[None]:
     except NotFound as error:
         raise HaopError(f"cannot {what}: {_message(error)}", hint="create what is missing: haop up") from error
     except (requests.ConnectionError, requests.Timeout, ReadTimeoutError) as error:
-        raise HostSilent(f"cannot {what}: Docker does not answer any more", hint="check Docker: docker info") from error
+        raise HostUnreachable(
+            f"cannot {what}: Docker does not answer any more", hint="check Docker: docker info"
+        ) from error
     except (DockerException, requests.RequestException) as error:
         raise HaopError(f"cannot {what}: {_message(error)}", hint="check Docker: docker info") from error
 
 
-def settled(ask: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
+def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
     """Call Docker, and retry for some seconds after a server error.
 
     While a container stops, requests fail with many different errors; a moment later Docker knows that it has stopped.
@@ -90,7 +92,7 @@ def settled(ask: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
 
     def answer() -> tuple[T] | None:
         try:
-            return (ask(),)
+            return (call(),)
         except APIError as error:
             if not error.is_server_error():
                 raise
@@ -98,9 +100,9 @@ def settled(ask: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
             return None
 
     try:
-        return wait_until(
-            answer, deadline=_SETTLING_SECONDS, pause=0.05, waiting_for="an answer of Docker", clock=clock
-        )[0]
+        return wait_until(answer, deadline=_RETRY_SECONDS, pause=0.05, waiting_for="an answer of Docker", clock=clock)[
+            0
+        ]
     except DeadlineExceeded:
         raise failures[-1] from None
 
@@ -131,9 +133,9 @@ def _check_socket(address: str) -> None:
     """Fail if nothing listens on a local socket; after a failed attempt the SDK would leave its own socket open."""
     _, separator, path = address.partition("unix://")
     if separator:
-        with socket.socket(socket.AF_UNIX) as link:
-            link.settimeout(_SECONDS)
-            link.connect(path)
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(_SECONDS)
+            connection.connect(path)
 
 
 def _connection_error(address: str, error: Exception) -> Refused:
@@ -162,7 +164,7 @@ def chunks(answer: Response) -> Iterator[tuple[int, bytes]]:
         yield stream, answer.raw.read(size)
 
 
-class Ended(NamedTuple):
+class ExecResult(NamedTuple):
     """The result of a program that has finished."""
 
     code: int
@@ -177,7 +179,7 @@ def run_inside(
     *,
     user: str = "",
     variables: Mapping[str, str] | None = None,
-) -> Ended:
+) -> ExecResult:
     """Run a program in a container and wait for it.
 
     The SDK's own `exec_start` loses output that arrives together with the response headers: the first bytes, or all
@@ -194,21 +196,21 @@ def run_inside(
         APIError, RequestException: Docker refuses the request.
         DeadlineExceeded: the program printed nothing during the client's timeout.
     """
-    made = client.exec_create(container, list(argv), user=user, environment=dict(variables or {}))["Id"]
-    address = f"{client.base_url}/v{client.api_version}/exec/{made}/start"
+    exec_id = client.exec_create(container, list(argv), user=user, environment=dict(variables or {}))["Id"]
+    address = f"{client.base_url}/v{client.api_version}/exec/{exec_id}/start"
     output: dict[int, bytes] = {1: b"", 2: b""}
     with client.post(address, json={}, stream=True, timeout=client.timeout) as answer:
         answer.raise_for_status()
         try:
-            for stream, piece in chunks(answer):
-                output[stream] += piece
+            for stream, chunk in chunks(answer):
+                output[stream] += chunk
         except ReadTimeoutError:
             raise DeadlineExceeded(f"{argv[0]} in a container did not finish within {client.timeout} s") from None
     # Docker may send the last output a moment before it knows the exit code.
-    ended = wait_until(
-        lambda: None if (state := client.exec_inspect(made))["Running"] else state,
+    result = wait_until(
+        lambda: None if (state := client.exec_inspect(exec_id))["Running"] else state,
         deadline=client.timeout,
         pause=0.02,
         waiting_for=f"{argv[0]} to finish",
     )
-    return Ended(ended["ExitCode"], output[1].decode(errors="replace"), output[2].decode(errors="replace"))
+    return ExecResult(result["ExitCode"], output[1].decode(errors="replace"), output[2].decode(errors="replace"))

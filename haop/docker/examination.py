@@ -7,7 +7,7 @@ from typing import Any
 
 from haop.docker import kernel
 from haop.docker.containers import Containers
-from haop.docker.engine import run_inside, translated
+from haop.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
 from haop.model.diagnosis import ContainerFacts, DiskFacts, HostFacts, MountFacts
 from haop.system.files import shipped
@@ -37,17 +37,17 @@ def container(
         leaking=tuple(sorted(name for name, value in environment.items() if any(p in value for p in passwords))),
         outdated=None if wanted_hash is None else config["Labels"].get("com.docker.compose.config-hash") != wanted_hash,
         memory_bytes=int(host["Memory"]),
-        common_share=kernel.has_common_share(found),
+        common_share=kernel.in_shared_cgroup(found),
     )
 
 
-def place(containers: Containers, service: str) -> DiskFacts:
+def data_directory(containers: Containers, service: str) -> DiskFacts:
     """The data directory of a running node, as seen in its container.
 
     Raises:
         HaopError: the container is not running, or its answer is incomplete.
     """
-    with translated(f"read the data directory of {service}"):
+    with translate_errors(f"read the data directory of {service}"):
         done = run_inside(containers.client, containers.id(service), ["sh", "-c", _DATA_DIRECTORY])
         fields = done.out.split()
     try:
@@ -60,37 +60,37 @@ def place(containers: Containers, service: str) -> DiskFacts:
     )
 
 
-def outlook(containers: Containers, service: str, places: Mapping[str, tuple[str, int]]) -> HostFacts:
+def probe_network(containers: Containers, service: str, targets: Mapping[str, tuple[str, int]]) -> HostFacts:
     """Probe the network, packages and watchdog from inside a running node's container.
 
     Args:
         containers: the containers of the node's host.
         service: the node.
-        places: the host and port of each address to probe, by name.
+        targets: the host and port of each address to probe, by name.
 
     Raises:
         HaopError: the container is not running, or its program failed.
     """
     probe = (shipped("agent") / "probe.py").read_text(encoding="utf-8")
-    argv = ["/opt/patroni/bin/python", "-c", probe, json.dumps(places)]
-    with translated(f"examine the network from {service}"):
+    argv = ["/opt/patroni/bin/python", "-c", probe, json.dumps(targets)]
+    with translate_errors(f"examine the network from {service}"):
         done = run_inside(containers.client, containers.id(service), argv)
     if done.code:
         reason = (done.err.strip() or done.out.strip() or f"exit code {done.code}").splitlines()[-1]
         raise HaopError(f"cannot examine the network from {service}: {reason}")
-    seen = json.loads(done.out)
-    reached: Mapping[str, float | str] = seen["reached"]
+    result = json.loads(done.out)
+    reached: Mapping[str, float | str] = result["reached"]
     return HostFacts(
         round_trips={name: trip for name, trip in reached.items() if isinstance(trip, float)},
         closed={name: why for name, why in reached.items() if isinstance(why, str)},
-        packages=seen["packages"],
-        watchdog=seen["watchdog"],
+        packages=result["packages"],
+        watchdog=result["watchdog"],
     )
 
 
 def machine(containers: Containers) -> tuple[int, int]:
     """The memory of Docker's machine (or virtual machine) in bytes, and Docker's major version."""
-    with translated("read the memory and version of Docker"):
+    with translate_errors("read the memory and version of Docker"):
         info = containers.client.info()
     return int(info["MemTotal"]), int(str(info["ServerVersion"]).partition(".")[0])
 

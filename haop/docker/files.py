@@ -16,8 +16,8 @@ import docker
 from docker.errors import NotFound
 from urllib3.exceptions import HTTPError
 
-from haop.docker.engine import run_inside, translated
-from haop.docker.host_volume import HostVolume, OutOfReachError
+from haop.docker.engine import run_inside, translate_errors
+from haop.docker.host_volume import DirectAccessError, HostVolume
 from haop.errors import HaopError
 from haop.system import files
 
@@ -35,7 +35,7 @@ class Finder(Protocol):
 
     def id(self, service: str) -> str: ...
 
-    def known(self, service: str) -> str | None: ...
+    def cached_id(self, service: str) -> str | None: ...
 
     def inspect(self, service: str) -> dict[str, Any] | None: ...
 
@@ -56,9 +56,9 @@ class ContainerFiles:
     def read(self, service: str, path: PurePosixPath) -> bytes | None:
         """A file of a running or stopped container, including its volumes; None if it does not exist."""
         if volume := self.host_volume(service, path):
-            with suppress(OutOfReachError):
+            with suppress(DirectAccessError):
                 return volume.read(path)
-        with translated(f"read {path} in {service}"):
+        with translate_errors(f"read {path} in {service}"):
             try:
                 chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(path))
             except NotFound:
@@ -72,7 +72,7 @@ class ContainerFiles:
     def size(self, service: str, path: PurePosixPath) -> int | None:
         """The size of a file in bytes; None if it does not exist. Ten times as fast as reading it."""
         if volume := self.host_volume(service, path):
-            with suppress(OutOfReachError):
+            with suppress(DirectAccessError):
                 return volume.size(path)
         found = self._stat(service, path)
         return int(found["size"]) if found else None
@@ -86,41 +86,41 @@ class ContainerFiles:
         """The symbolic links in a folder of a container, with their targets. The folder must be small."""
         if self._stat(service, folder) is None:
             return {}
-        with translated(f"read {folder} in {service}"):
+        with translate_errors(f"read {folder} in {service}"):
             chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(folder))
             with tarfile.open(fileobj=io.BytesIO(files.whole(chunks, folder))) as archive:
                 return {PurePosixPath(member.name).name: member.linkname for member in archive if member.issym()}
 
-    def write(self, service: str, path: PurePosixPath, text: str, room: PurePosixPath) -> bool:
+    def write(self, service: str, path: PurePosixPath, text: str, spare_file: PurePosixPath) -> bool:
         """Write a file in a running or stopped container; the user postgres can read it.
 
         Args:
             service: the name of the service.
             path: the path of the file.
             text: the new content.
-            room: a file in the same folder whose disk blocks may be used.
+            spare_file: a file in the same folder whose disk blocks may be used.
 
         Returns:
             Whether the file is flushed to disk.
         """
-        with translated(f"write {path} in {service}"):
+        with translate_errors(f"write {path} in {service}"):
             if volume := self.host_volume(service, path):
-                with suppress(OutOfReachError):
-                    volume.write(path, text, room)
+                with suppress(DirectAccessError):
+                    volume.write(path, text, spare_file)
                     return True
-            self._put(service, path, text, room)
+            self._put(service, path, text, spare_file)
         return False
 
     def put(self, service: str, folder: PurePosixPath, archive: bytes | IO[bytes]) -> None:
         """Unpack a tar archive into a folder of a container. Only root may write there: links would be followed."""
-        with translated(f"write {folder} in {service}"):
+        with translate_errors(f"write {folder} in {service}"):
             self._containers.client.put_archive(self._containers.id(service), str(folder), archive)
 
     def ensure(self, service: str, path: PurePosixPath, text: str) -> None:
         """Append a text to a file in a running or stopped container, unless the file contains it."""
-        with translated(f"write {path} in {service}"):
+        with translate_errors(f"write {path} in {service}"):
             if volume := self.host_volume(service, path):
-                with suppress(OutOfReachError):
+                with suppress(DirectAccessError):
                     volume.ensure(path, text)
                     return
             content = (self.read(service, path) or b"").decode(errors="surrogateescape")
@@ -128,7 +128,7 @@ class ContainerFiles:
                 complete = f"{content}\n{text}" if content and not content.endswith("\n") else f"{content}{text}"
                 self._put(service, path, complete)
 
-    def _put(self, service: str, path: PurePosixPath, text: str, room: PurePosixPath | None = None) -> None:
+    def _put(self, service: str, path: PurePosixPath, text: str, spare_file: PurePosixPath | None = None) -> None:
         """Write through Docker. In a running container the folder's owner postgres writes, so links are harmless.
 
         Raises:
@@ -136,13 +136,21 @@ class ContainerFiles:
         """
         found = self._containers.inspect(service)
         if found and found["State"]["Status"] == "running":
-            argv = ("sh", "-euc", _WRITE, "write", str(path), text, str(room or path.with_name(f"{path.name}.new")))
+            argv = (
+                "sh",
+                "-euc",
+                _WRITE,
+                "write",
+                str(path),
+                text,
+                str(spare_file or path.with_name(f"{path.name}.new")),
+            )
             done = run_inside(self._containers.client, self._containers.id(service), argv, user="postgres")
             if done.code:
                 raise HaopError(f"cannot write {path} in {service}: {done.err.strip()}")
             return
-        self.require_no_link(service, path, *([room] if room else []))
-        files = {room: "", path: text} if room else {path: text}
+        self.require_no_link(service, path, *([spare_file] if spare_file else []))
+        files = {spare_file: "", path: text} if spare_file else {path: text}
         self._containers.client.put_archive(self._containers.id(service), str(path.parent), packed(files))
 
     def require_no_link(self, service: str, *paths: PurePosixPath) -> None:
@@ -160,7 +168,7 @@ class ContainerFiles:
 
     def host_volume(self, service: str, path: PurePosixPath) -> HostVolume | None:
         """The volume's folder on this machine that has this path; None if haop cannot access it directly."""
-        container = self._containers.known(service)
+        container = self._containers.cached_id(service)
         if container and container not in self._inspected and (found := self._containers.inspect(service)):
             self._inspected[container] = found
         volume = HostVolume.of(self._inspected[container], path) if container in self._inspected else None
@@ -177,7 +185,7 @@ class ContainerFiles:
         empty. A volume of another driver may be anywhere.
         """
         if volume.volume:
-            with translated(f"inspect the volume {volume.volume}"):
+            with translate_errors(f"inspect the volume {volume.volume}"):
                 details = self._containers.client.inspect_volume(volume.volume)
             if details["Driver"] != "local" or details.get("Options"):
                 return False
@@ -186,7 +194,7 @@ class ContainerFiles:
 
     def _stat(self, service: str, path: PurePosixPath) -> dict[str, Any] | None:
         """Docker's metadata of a file or folder in the container; None if it does not exist."""
-        with translated(f"read {path} in {service}"):
+        with translate_errors(f"read {path} in {service}"):
             client, container = self._containers.client, self._containers.id(service)
             url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
             answer = client.head(url, params={"path": str(path)}, timeout=client.timeout)
@@ -196,11 +204,11 @@ class ContainerFiles:
             answer.raise_for_status()
             return dict(json.loads(b64decode(answer.headers["X-Docker-Container-Path-Stat"])))
 
-    def pieces(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read."""
         if volume := self.host_volume(service, path):
-            with suppress(OutOfReachError):
-                yield from volume.pieces(path, offset)
+            with suppress(DirectAccessError):
+                yield from volume.read_chunks(path, offset)
                 return
         with self._archive(service, path) as archive:
             if not archive:
@@ -210,8 +218,8 @@ class ContainerFiles:
                 file = unpacked.extractfile(member) if member and member.isfile() else None
                 while file and offset and (skipped := file.read(min(offset, _CHUNK))):
                     offset -= len(skipped)
-                while file and (piece := file.read(_CHUNK)):
-                    yield piece
+                while file and (chunk := file.read(_CHUNK)):
+                    yield chunk
 
     def copy(self, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
         """Copy files into a folder of another container; creates the folder, and skips files that do not exist.
@@ -220,11 +228,11 @@ class ContainerFiles:
         """
         source, target = self.host_volume(service, paths[0]), self.host_volume(to, folder)
         if source and target:
-            with suppress(OutOfReachError):
+            with suppress(DirectAccessError):
                 for path in paths:
                     source.copy(path, target, folder)
                 return
-        with translated(f"copy files from {service} to {to}"):
+        with translate_errors(f"copy files from {service} to {to}"):
             self.require_no_link(to, folder)
             stream = self._packed(service, paths, folder.name)
             self._containers.client.put_archive(self._containers.id(to), str(folder.parent), stream)
@@ -242,7 +250,7 @@ class ContainerFiles:
     def _archive(self, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
         client = self._containers.client
         url = f"{client.base_url}/v{client.api_version}/containers/{self._containers.id(service)}/archive"
-        with translated(f"read {path} in {service}"):
+        with translate_errors(f"read {path} in {service}"):
             # Compression would cost more time than it saves: both ends are on this machine.
             answer = client.get(
                 url,
@@ -279,11 +287,11 @@ def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes, None, 
     member = unpacked.next()
     file = unpacked.extractfile(member) if member and member.isfile() else None
     if member and file:
-        place, entry = tarfile.TarInfo(folder), tarfile.TarInfo(f"{folder}/{PurePosixPath(member.name).name}")
-        place.type, place.mode, entry.size, entry.mode = tarfile.DIRTYPE, 0o700, member.size, member.mode
-        for each in (place, entry):
+        directory, entry = tarfile.TarInfo(folder), tarfile.TarInfo(f"{folder}/{PurePosixPath(member.name).name}")
+        directory.type, directory.mode, entry.size, entry.mode = tarfile.DIRTYPE, 0o700, member.size, member.mode
+        for each in (directory, entry):
             each.uid, each.gid = member.uid, member.gid
             yield each.tobuf()
-        while piece := file.read(_CHUNK):
-            yield piece
+        while chunk := file.read(_CHUNK):
+            yield chunk
         yield bytes(-member.size % tarfile.BLOCKSIZE)

@@ -8,14 +8,14 @@ from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 
 from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import chunks, translated
+from haop.docker.engine import chunks, translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.config.hosts import SOCKET
 from haop.system.waiting import wait_until
 
-_BEGIN_SECONDS, _END_SECONDS = 15.0, 60.0
+_START_SECONDS, _STOP_SECONDS = 15.0, 60.0
 
-_MEMORY = 2**28  # /dev/shm, for PostgreSQL
+_SHM_BYTES = 2**28  # /dev/shm, for PostgreSQL
 
 
 def run(
@@ -34,7 +34,7 @@ def run(
     Raises:
         HaopError: the helper exited before it printed a line; includes its stderr.
     """
-    end(containers, name)
+    stop(containers, name)
     client, project = containers.client, containers.project
     labels = {
         "com.docker.compose.project": project,
@@ -42,7 +42,7 @@ def run(
         "com.docker.compose.oneoff": "False",
         IDENTITY: containers.identity or "",
     }
-    with translated(f"run {name}"):
+    with translate_errors(f"run {name}"):
         host = client.create_host_config(
             network_mode="host",
             cap_drop=["ALL"],
@@ -50,7 +50,7 @@ def run(
             binds=[f"{socket}:{SOCKET}"],
             restart_policy={"Name": "unless-stopped"},
         )
-        made = client.create_container(
+        container_id = client.create_container(
             image,
             name=f"{project}-{name}-1",
             entrypoint=[argv[0]],
@@ -59,26 +59,26 @@ def run(
             labels=labels,
             host_config=host,
         )["Id"]
-        client.start(made)
+        client.start(container_id)
 
-        def begun() -> bool:
-            output = client.logs(made, stderr=False)
-            if not output and client.inspect_container(made)["RestartCount"]:
-                text = client.logs(made).decode(errors="replace").strip()
-                client.remove_container(made, force=True)
+        def has_output() -> bool:
+            output = client.logs(container_id, stderr=False)
+            if not output and client.inspect_container(container_id)["RestartCount"]:
+                text = client.logs(container_id).decode(errors="replace").strip()
+                client.remove_container(container_id, force=True)
                 raise HaopError(f"{name} failed: {text[-500:]}")
             return bool(output)
 
-        wait_until(begun, deadline=_BEGIN_SECONDS, pause=0.02, waiting_for=f"{name} to begin")
+        wait_until(has_output, deadline=_START_SECONDS, pause=0.02, waiting_for=f"{name} to begin")
 
 
-def end(containers: Containers, name: str) -> None:
+def stop(containers: Containers, name: str) -> None:
     """Stop a helper early, with the same cleanup as at its timeout, and wait until its container is removed."""
     if not (found := containers.inspect(name)):
         return
-    with translated(f"end {name}"):
+    with translate_errors(f"end {name}"):
         with suppress(APIError):  # it may be removing itself
-            containers.client.stop(found["Id"], timeout=int(_END_SECONDS))
+            containers.client.stop(found["Id"], timeout=int(_STOP_SECONDS))
 
         def gone() -> bool:
             try:
@@ -90,14 +90,14 @@ def end(containers: Containers, name: str) -> None:
                     containers.client.remove_container(found["Id"], force=True)
             return False
 
-        wait_until(gone, deadline=_END_SECONDS, pause=0.02, waiting_for=f"{name} to end")
+        wait_until(gone, deadline=_STOP_SECONDS, pause=0.02, waiting_for=f"{name} to end")
 
 
-def run_apart(
+def run_isolated(
     containers: Containers,
     image: str,
     argv: Sequence[str],
-    say: Callable[[str], None],
+    report: Callable[[str], None],
     *,
     environment: Mapping[str, str],
     folders: Mapping[str, str],
@@ -110,7 +110,7 @@ def run_apart(
         containers: the stack's containers.
         image: the image of the container.
         argv: the program and its arguments.
-        say: receives each line of stderr.
+        report: receives each line of stderr.
         environment: the program's environment.
         folders: read-only mounts, from source to target.
         volumes_from: a service whose volumes are mounted writable.
@@ -121,7 +121,7 @@ def run_apart(
     """
     client, name = containers.client, f"{containers.project}-restore"
     lines: deque[str] = deque(maxlen=3)
-    with translated(f"run {argv[0]} in a temporary container"):
+    with translate_errors(f"run {argv[0]} in a temporary container"):
         _remove_leftover(containers, name)
         settings = client.create_host_config(
             binds=[f"{source}:{target}:ro" for source, target in folders.items()],
@@ -130,10 +130,10 @@ def run_apart(
             cap_drop=["ALL"],
             cap_add=[*capabilities],
             security_opt=["no-new-privileges:true"],
-            shm_size=_MEMORY,
+            shm_size=_SHM_BYTES,
             log_config=LogConfig(type="none"),
         )
-        made = client.create_container(
+        container_id = client.create_container(
             image,
             [*argv[1:]],
             name=name,
@@ -144,16 +144,16 @@ def run_apart(
             stdin_open=True,  # stdin is closed when haop exits
         )["Id"]
         try:
-            for stream, piece in _started(containers, made):
+            for stream, chunk in _start_attached(containers, container_id):
                 if stream == 1:
-                    yield piece
+                    yield chunk
                 else:
-                    for line in piece.decode(errors="replace").splitlines():
+                    for line in chunk.decode(errors="replace").splitlines():
                         lines.append(line)
-                        say(line)
-            code = client.wait(made)["StatusCode"]
+                        report(line)
+            code = client.wait(container_id)["StatusCode"]
         finally:
-            client.remove_container(made, force=True, v=True)
+            client.remove_container(container_id, force=True, v=True)
     if code:
         raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {' / '.join(lines)}")
 
@@ -166,30 +166,30 @@ def _remove_leftover(containers: Containers, name: str) -> None:
         containers.client.remove_container(name, v=True)
 
 
-def _started(containers: Containers, made: str) -> Iterator[tuple[int, bytes]]:
+def _start_attached(containers: Containers, container_id: str) -> Iterator[tuple[int, bytes]]:
     """Attach to a container and start it; yields all its output as (stream number, chunk)."""
     client = containers.client
-    address = f"{client.base_url}/v{client.api_version}/containers/{made}/attach"
+    address = f"{client.base_url}/v{client.api_version}/containers/{container_id}/attach"
     streams = {"stream": 1, "stdin": 1, "stdout": 1, "stderr": 1}
     with client.post(address, params=streams, stream=True, timeout=client.timeout) as answer:
         answer.raise_for_status()
-        client.start(made)
+        client.start(container_id)
         yield from chunks(answer)
 
 
 def is_writable(containers: Containers, image: str, device: str, target: str) -> bool:
     """Whether the host has the device, and the image's user postgres may write it. It is not opened."""
     client = containers.client
-    with translated(f"examine {device}"):
+    with translate_errors(f"examine {device}"):
         settings = client.create_host_config(devices=[f"{device}:{target}"], cap_drop=["ALL"], network_mode="none")
-        made = client.create_container(
+        container = client.create_container(
             image, ["-w", target], entrypoint=["test"], user="postgres", host_config=settings
         )
         try:
-            client.start(made["Id"])
+            client.start(container["Id"])
         except APIError:  # Docker checks the device only at the start
             return False
         else:
-            return not client.wait(made["Id"])["StatusCode"]
+            return not client.wait(container["Id"])["StatusCode"]
         finally:
-            client.remove_container(made["Id"], force=True, v=True)
+            client.remove_container(container["Id"], force=True, v=True)

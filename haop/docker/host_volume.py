@@ -24,7 +24,7 @@ _WRITE = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _CHUNK = 2**17
 
 
-class OutOfReachError(Exception):
+class DirectAccessError(Exception):
     """The file cannot be used directly (a link, no permission, a disk error): go through Docker, or get its error."""
 
 
@@ -59,7 +59,7 @@ class HostVolume:
         with _direct_access(), self._opened(path) as file:
             return None if file is None else files.whole(iter(lambda: os.read(file, _CHUNK), b""), path)
 
-    def pieces(self, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on; nothing if it does not exist."""
         with _direct_access(), self._opened(path) as file:
             if file is not None:
@@ -74,15 +74,15 @@ class HostVolume:
                     found = os.stat(path.name, dir_fd=folder, follow_symlinks=False)
             except FileNotFoundError:
                 return None
-        _require(held=not stat.S_ISLNK(found.st_mode))
+        _require(condition=not stat.S_ISLNK(found.st_mode))
         return found.st_size
 
-    def write(self, path: PurePosixPath, text: str, room: PurePosixPath) -> None:
-        """Replace a file atomically and flush it, with the disk blocks of the file `room` in the same folder."""
+    def write(self, path: PurePosixPath, text: str, spare_file: PurePosixPath) -> None:
+        """Replace a file atomically and flush it, with the disk blocks of the file `spare_file` in the same folder."""
         with _direct_access(), self._folder(path.parent) as folder:
             try:
-                file, temporary = os.open(room.name, _WRITE, dir_fd=folder), room.name
-                _require(held=stat.S_ISREG(os.fstat(file).st_mode))
+                file, temporary = os.open(spare_file.name, _WRITE, dir_fd=folder), spare_file.name
+                _require(condition=stat.S_ISREG(os.fstat(file).st_mode))
             except FileNotFoundError:
                 temporary = f"{path.name}.new"
                 with suppress(FileNotFoundError):
@@ -114,7 +114,7 @@ class HostVolume:
             with to._folder(folder) as into:  # noqa: SLF001
                 copied = os.open(path.name, _WRITE | os.O_CREAT | os.O_TRUNC, 0o600, dir_fd=into)
                 try:
-                    _require(held=stat.S_ISREG(os.fstat(copied).st_mode))
+                    _require(condition=stat.S_ISREG(os.fstat(copied).st_mode))
                     os.fchown(copied, owner.st_uid, owner.st_gid)
                     while os.sendfile(copied, file, None, _CHUNK):
                         pass
@@ -130,7 +130,7 @@ class HostVolume:
             yield None
             return
         try:
-            _require(held=stat.S_ISREG(os.fstat(file).st_mode))
+            _require(condition=stat.S_ISREG(os.fstat(file).st_mode))
             yield file
         finally:
             os.close(file)
@@ -141,7 +141,7 @@ class HostVolume:
         current = os.open(self.source, _FOLDER)
         try:
             for part in path.relative_to(self.mount).parts:
-                _require(held=part != "..")
+                _require(condition=part != "..")
                 below = os.open(part, _FOLDER, dir_fd=current)
                 os.close(current)
                 current = below
@@ -155,9 +155,9 @@ def _direct_access() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise OutOfReachError from error
+        raise DirectAccessError from error
 
 
-def _require(*, held: bool) -> None:
-    if not held:
-        raise OutOfReachError
+def _require(*, condition: bool) -> None:
+    if not condition:
+        raise DirectAccessError

@@ -19,7 +19,7 @@ from haop.system import files
 _GROUPS = "/sys/fs/cgroup"
 
 
-def first_process(container: Mapping[str, Any]) -> int | None:
+def init_pidfd(container: Mapping[str, Any]) -> int | None:
     """A pidfd of the container's init process; None if it has none, or it is not visible.
 
     When the init process has exited, the kernel has killed every other process of the container.
@@ -34,21 +34,21 @@ def first_process(container: Mapping[str, Any]) -> int | None:
         descriptor = os.pidfd_open(process)
     except OSError:  # it is not running, or not on this kernel
         return None
-    if is_of(process, str(container["Id"])):  # the pidfd is open, so later PID reuse is harmless
+    if belongs_to(process, str(container["Id"])):  # the pidfd is open, so later PID reuse is harmless
         return descriptor
     os.close(descriptor)
     return None
 
 
-def shows(container: Mapping[str, Any]) -> bool:
+def is_visible(container: Mapping[str, Any]) -> bool:
     """Whether a container's processes are visible to this kernel."""
-    if (descriptor := first_process(container)) is None:
+    if (descriptor := init_pidfd(container)) is None:
         return False
     os.close(descriptor)
     return True
 
 
-def has_common_share(container: Mapping[str, Any]) -> bool:
+def in_shared_cgroup(container: Mapping[str, Any]) -> bool:
     """Whether a container is in the cgroup `/docker`, where all containers together get the CPU share of one program.
 
     That is the default of Docker's driver `cgroupfs` (dockerd's manual, "Default cgroup parent"). False if the
@@ -60,7 +60,7 @@ def has_common_share(container: Mapping[str, Any]) -> bool:
         return False
 
 
-def runs(container: str) -> bool:
+def has_processes(container: str) -> bool:
     """Whether the container with this ID may have a process. Meaningful only if container processes are visible."""
     try:
         return any(_processes(container))
@@ -79,7 +79,7 @@ def kill(container: str) -> None:
         freezer = _freezer(found[0]) if found and is_frozen(found[0], container) else None
         for process in found:
             with suppress(ProcessLookupError), FileIO(os.pidfd_open(process)) as handle:
-                if is_of(process, container):  # the PID may have been reused
+                if belongs_to(process, container):  # the PID may have been reused
                     signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
         if freezer and freezer.name == "freezer.state" and container in freezer.parent.name:
             freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not exit
@@ -88,14 +88,14 @@ def kill(container: str) -> None:
 def is_frozen(process: int, container: str) -> bool:
     """Whether a process belongs to the container and its cgroup is frozen, as by `docker pause`."""
     try:
-        said = files.of_kernel(_known_freezer(process, container))
+        state = files.read_kernel_file(_cached_freezer(process, container))
     except OSError:  # out of memory or file descriptors: the failure is not cached
         return False
-    return (b"FROZEN" in said or b"frozen 1" in said) and is_of(process, container)
+    return (b"FROZEN" in state or b"frozen 1" in state) and belongs_to(process, container)
 
 
 @lru_cache(maxsize=16)  # the guard calls this ten times a second
-def _known_freezer(process: int, container: str) -> str:
+def _cached_freezer(process: int, container: str) -> str:
     return str(_freezer(process) or "") if container.encode() in _groups(process) else ""
 
 
@@ -117,7 +117,7 @@ def _processes(container: str) -> Iterator[int]:
     return (int(entry) for entry in entries if entry.isdigit() and container.encode() in _groups(entry))
 
 
-def is_of(process: int, container: str) -> bool:
+def belongs_to(process: int, container: str) -> bool:
     """Whether a process belongs to the container: with every driver, its cgroup path contains the container ID."""
     try:
         return container.encode() in _groups(process)

@@ -5,7 +5,7 @@ from contextlib import suppress
 from docker.errors import NotFound
 
 from haop.docker.containers import Containers
-from haop.docker.engine import translated
+from haop.docker.engine import translate_errors
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _VOLUME = "com.docker.compose.volume"
@@ -15,7 +15,7 @@ def find(containers: Containers, project: str) -> set[str]:
     """The services of a project that have a container or a volume of this cluster."""
     containers.check_all()
     mine = f"{_PROJECT}={project}"
-    with translated("list containers and volumes"):
+    with translate_errors("list containers and volumes"):
         listed = containers.client.containers(all=True, filters={"label": [mine, "com.docker.compose.oneoff=False"]})
         volumes = containers.client.volumes(filters={"label": mine})["Volumes"] or []
     names = {volume["Labels"][_VOLUME] for volume in volumes}
@@ -24,14 +24,14 @@ def find(containers: Containers, project: str) -> set[str]:
 
 def volumes(containers: Containers) -> frozenset[tuple[str, str]]:
     """The volumes of this cluster, each with the time of its creation."""
-    with translated("list volumes"):
+    with translate_errors("list volumes"):
         found = containers.client.volumes(filters={"label": f"io.haop.id={containers.identity}"})["Volumes"] or []
     return frozenset((volume["Name"], volume["CreatedAt"]) for volume in found)
 
 
 def former_name(containers: Containers, identity: str, project: str) -> str | None:
     """The former project name of this cluster's volumes, if its name in `haop.toml` was changed; else None."""
-    with translated("list volumes"):
+    with translate_errors("list volumes"):
         volumes = containers.client.volumes(filters={"label": f"io.haop.id={identity}"})["Volumes"] or []
     return next((name for v in volumes if (name := v["Labels"].get(_PROJECT, project)) != project), None)
 
@@ -39,7 +39,7 @@ def former_name(containers: Containers, identity: str, project: str) -> str | No
 def remove(containers: Containers, project: str, name: str) -> None:
     """Remove the container, then the volume; safe to repeat after a failure."""
     has_volume = containers.volume_exists(name)  # refuses another cluster's volume
-    with translated(f"remove {name}"):
+    with translate_errors(f"remove {name}"):
         if found := containers.inspect(name):
             containers.client.remove_container(found["Id"], force=True)
         if has_volume:

@@ -12,7 +12,7 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.docker.engine import settled, translated
+from haop.docker.engine import translate_errors, with_retries
 from haop.errors import Refused
 
 
@@ -21,10 +21,10 @@ def users(client: docker.APIClient, volume: str, *, stopped: bool = False) -> li
 
     This includes containers that mount the volume's folder, or one below it, by its path.
     """
-    with translated(f"list the containers that use {volume}"):
+    with translate_errors(f"list the containers that use {volume}"):
         listed: list[dict[str, Any]] = client.containers(all=stopped)
     folder = _folder(client, volume)
-    return [c for c in listed if any(_is_of(mount, volume, folder) for mount in c["Mounts"])]
+    return [c for c in listed if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
 
 
 def _folder(client: docker.APIClient, volume: str) -> str:
@@ -36,7 +36,7 @@ def _folder(client: docker.APIClient, volume: str) -> str:
     return ""
 
 
-def _is_of(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
+def _mounts_volume(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
     source = PurePosixPath(mount.get("Source") or "/")
     return volume == mount.get("Name") or (folder.startswith("/") and source.is_relative_to(folder))
 
@@ -47,9 +47,9 @@ def servers(client: docker.APIClient, volume: str) -> list[dict[str, Any]]:
 
 
 def _runs_postgres(client: docker.APIClient, container: str) -> bool:
-    with translated("list the processes of a container"):
+    with translate_errors("list the processes of a container"):
         try:
-            table = settled(lambda: client.top(container, "-eo pid,comm"))
+            table = with_retries(lambda: client.top(container, "-eo pid,comm"))
         except APIError as error:
             if error.status_code not in {HTTPStatus.CONFLICT, HTTPStatus.NOT_FOUND}:  # it has just stopped
                 raise
@@ -61,7 +61,7 @@ def exists(client: docker.APIClient, volume: str) -> bool:
     """Whether the volume or folder exists."""
     if volume.startswith("/"):
         return Path(volume).is_dir()
-    with translated(f"inspect the volume {volume}"):
+    with translate_errors(f"inspect the volume {volume}"):
         try:
             client.inspect_volume(volume)
         except NotFound:

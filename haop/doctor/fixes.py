@@ -66,7 +66,7 @@ def _chmod(project: Project, path: str, mode: int) -> Callable[[], None]:
 
     def change() -> None:
         is_node_file = path.startswith(f"{STATE}/local/")
-        with preflight.of(project).files() if is_node_file else nullcontext():
+        with preflight.server_user(project).files() if is_node_file else nullcontext():
             (project.root / path).chmod(mode)
 
     return change

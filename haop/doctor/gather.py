@@ -169,7 +169,7 @@ def _docker_machine(project: Project, cluster: Cluster) -> tuple[int, int] | Non
 
 def _missing_programs(project: Project) -> Iterator[tuple[str, str]]:
     try:
-        binaries.installation(project.spec.postgres, project.spec.local.bindir, preflight.of(project))
+        binaries.installation(project.spec.postgres, project.spec.local.bindir, preflight.server_user(project))
     except HaopError as problem:
         yield problem.message, problem.hint or ""
 

@@ -102,7 +102,7 @@ def node_probes(cluster: Cluster | Gap) -> Mapping[str, HostFacts | Gap]:
                 if runtime.state(name).state is State.RUNNING
                 for port in ports
             }
-            return examination.outlook(cluster.runtime.containers(node), node, others)
+            return examination.probe_network(cluster.runtime.containers(node), node, others)
         except HaopError as problem:
             return Gap(f"{node}: {problem.message}")
 

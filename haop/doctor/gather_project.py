@@ -72,7 +72,7 @@ def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[
     if project.spec.deployment.in_containers:
         return ()
     try:
-        with preflight.of(project).files():
+        with preflight.server_user(project).files():
             return tuple(read())
     except (HaopError, OSError):  # no user to run the servers as: another check reports it
         return ()

@@ -22,7 +22,7 @@ from haop.project import guard_hold
 from haop.runtimes.base import Machines
 from haop.system import waiting
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 
 T = TypeVar("T")
@@ -132,7 +132,7 @@ class Stage:
             moment = self._wait_until(self.promotion, f"{self.promoter} to promote a standby", hint=hint)
             self.new_primary, self.ledger.promoted_at = moment.node, moment.at
         else:
-            done = self.cluster.engine.failover(None).run(UNSEEN, self.note)
+            done = self.cluster.engine.failover(None).run(NO_PROGRESS, self.note)
             self.new_primary, self.salvaged_bytes = done.node, done.salvaged_bytes
         self.await_writes("the new primary to acknowledge writes", except_by=self.ledger.old_primary)
 
@@ -157,7 +157,7 @@ class Stage:
                 hint="haop guard status",
             )
         else:
-            self.cluster.engine.converge(self.cluster.services(), UNSEEN)
+            self.cluster.engine.converge(self.cluster.services(), NO_PROGRESS)
 
     def all_streaming(self) -> bool:
         """Whether there is one primary, and every other node streams from it."""
@@ -168,7 +168,7 @@ class Stage:
         """Converge as `haop up` does, even if a guard is running: the guard has had enough time."""
         try:
             with guard_hold.hold(self.cluster.project, "drill"):
-                self.cluster.engine.converge(self.cluster.services(), UNSEEN)
+                self.cluster.engine.converge(self.cluster.services(), NO_PROGRESS)
             if self.guarded:
                 process.ensure(self.cluster.project)
         except HaopError as error:
@@ -187,7 +187,7 @@ class Stage:
                 and not self.observer.any_unreachable(since=self.ledger.fault_at)
             )
             if self.new_primary and not self.guarded:
-                self.cluster.engine.rejoin(self.ledger.old_primary).run(UNSEEN, self.note)
+                self.cluster.engine.rejoin(self.ledger.old_primary).run(NO_PROGRESS, self.note)
                 self.cluster.engine.await_streaming(frozenset(self.nodes.keys() - {self.new_primary}), REJOIN_SECONDS)
             else:
                 self.restart_stopped_nodes()

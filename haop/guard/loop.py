@@ -93,7 +93,7 @@ class Guard:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
         environment = process.inherited_environment()
-        for _ in programs.pieces(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
+        for _ in programs.stream(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
     def _should_run(self) -> bool:

@@ -245,7 +245,7 @@ def ensure(project: Project) -> GuardProcess | None:
     identity = pids.identity(pid)
 
     def started() -> GuardProcess | None:
-        if not pids.lives(pid, identity) and not running_guard(project):
+        if not pids.is_running(pid, identity) and not running_guard(project):
             output = path.read_bytes()[before:].decode(errors="replace").strip() or "no output"
             raise HaopError(f"the guard ended at startup: {output}", hint="run it in the foreground: haop guard run")
         return running_guard(project)
@@ -273,10 +273,10 @@ def stop(project: Project) -> GuardProcess | None:
     for pid in pids.running(argv(project)[1:], project.root):
         targets.setdefault(pid, pids.identity(pid))
     for pid, process in targets.items():
-        pids.signal_to(pid, process, signal.SIGTERM)
-        pids.signal_to(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
+        pids.send_signal(pid, process, signal.SIGTERM)
+        pids.send_signal(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(
-            partial(pids.is_over, pid, process),
+            partial(pids.has_exited, pid, process),
             deadline=_STOP_SECONDS,
             pause=0.02,
             waiting_for=f"the guard (process {pid}) to end",

@@ -41,7 +41,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
     if stop_features(cluster) or order:
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
-        runtime.down(volumes=False, say=report)
+        runtime.down(volumes=False, report=report)
         return ()
     with audited(cluster.project, "down --volumes" if volumes else "down") as outcome:
         outcome.detail = f"stopped {', '.join(order)}" if order else "nothing was running"
@@ -55,7 +55,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
             with progress.step("delete the data" if volumes else "remove the containers") as set_detail:
                 for name in orphans if volumes else ():
                     runtime.remove(name)
-                runtime.down(volumes=volumes, say=report if volumes else set_detail)
+                runtime.down(volumes=volumes, report=report if volumes else set_detail)
         if volumes:
             moved.set_departure(cluster.project, None)
             moved.set_arrival(cluster.project, None)

@@ -9,7 +9,7 @@ from haop.engines.base import EventCallback, Promotion
 from haop.errors import HaopError, Refused
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 
 _FOLLOW_SECONDS = 60.0
 
@@ -48,7 +48,7 @@ def execute(
         operation = cluster.engine.failover(to, accept_loss=accept_loss)
         if unconfirmed := sorted({*operation.plan.without} - {*without}):
             raise Refused(f"meanwhile {' and '.join(unconfirmed)} does not answer either", hint="repeat the command")
-        done = operation.run(UNSEEN, note)
+        done = operation.run(NO_PROGRESS, note)
         outcome.detail = str(done)
         for feature in features():
             feature.after_failover(cluster, done)

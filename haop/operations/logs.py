@@ -79,7 +79,7 @@ def _at(event: Event) -> datetime:
 def _exit_events(project: Project) -> list[Event]:
     try:
         runtime = Cluster.of(project).runtime
-        exits = runtime.endings()
+        exits = runtime.unexpected_exits()
     except HaopError:  # without Docker or .env, the audit trail is still readable
         return []
     return [

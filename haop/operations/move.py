@@ -222,7 +222,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     primary = _primary(old)
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)
-    with runtime.lend(endpoint) as reachable:
+    with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
         _admit(old, new, progress)

@@ -6,7 +6,7 @@ from typing import TypeAlias
 from haop.cluster import Cluster
 from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.project.audit import audited
-from haop.system.progress import UNSEEN, Progress
+from haop.system.progress import NO_PROGRESS, Progress
 
 Seed: TypeAlias = Callable[[Cluster, str, Progress], list[str]]
 
@@ -24,7 +24,7 @@ def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
 def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
     """Rejoin the node. Returns how it became a standby, and which of its WAL was kept."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
-        decision = cluster.engine.rejoin(node).run(UNSEEN, note)
+        decision = cluster.engine.rejoin(node).run(NO_PROGRESS, note)
         outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
     return outcome.detail
 

@@ -124,7 +124,7 @@ def read(path: Path) -> Mapping[str, Any] | None:
 def holder(path: Path) -> Mapping[str, Any] | None:
     """The record of the running process that holds the lock; None if there is none, or no record yet."""
     record = read(path)
-    lives = record and isinstance(record.get("pid"), int) and pids.lives(record["pid"], record.get("process"))
+    lives = record and isinstance(record.get("pid"), int) and pids.is_running(record["pid"], record.get("process"))
     return record if lives else None
 
 

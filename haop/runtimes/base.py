@@ -104,7 +104,7 @@ class Runtime(Protocol):
     def frozen(self, name: str) -> bool:
         """Whether all processes of a node are frozen, according to the kernel; False if unknown. Cheap to call."""
 
-    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+    def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the resources from `create`, once all services are stopped; with `volumes`, also their data."""
 
     def kill(self, name: str) -> None:
@@ -123,8 +123,8 @@ class Runtime(Protocol):
             HaopError: the script failed; includes its last lines.
         """
 
-    def run_apart(
-        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    def run_isolated(
+        self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Run a service's script with these arguments, without a network, and yield its output.
 
@@ -133,7 +133,7 @@ class Runtime(Protocol):
         Args:
             service: the service whose script runs. `HAOP_PLACE` is a path for its data, and does not exist yet.
             arguments: the script's arguments.
-            say: receives each line of stderr.
+            report: receives each line of stderr.
             node: put `HAOP_PLACE` next to this node's data directory; None: the data are deleted at the end.
 
         Raises:
@@ -172,7 +172,7 @@ class Runtime(Protocol):
         """The files of `stack/` that only this runtime needs; calls `services` only if the files describe them."""
         return {}
 
-    def endings(self) -> Sequence[LastExit]:
+    def unexpected_exits(self) -> Sequence[LastExit]:
         """The last unexpected exit of each service, as far as the runtime knows it."""
         return ()
 
@@ -180,7 +180,7 @@ class Runtime(Protocol):
         """The address of a running service on the applications' network; this machine may have no route to it."""
         return None
 
-    def lend(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
+    def reverse_tunnel(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
         """Expose a server of this machine to the nodes while the context is open; yields the address that they use."""
         return nullcontext(place)
 
@@ -188,7 +188,7 @@ class Runtime(Protocol):
         """The psql on this machine that fits the servers best; None if there is none."""
         return Path(found) if (found := shutil.which("psql")) else None
 
-    def psql_within(
+    def psql_in_container(
         self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
     ) -> tuple[str, ...] | None:
         """The command that runs psql in a node's container, without any secret; None if there is no such command.
@@ -222,16 +222,16 @@ class Machines(Protocol):
 class Files(Protocol):
     """The files of services, also of stopped ones: below a node's data directory, or anywhere with an absolute path."""
 
-    def holds(self, name: str, path: PurePosixPath) -> bool:
+    def has_file(self, name: str, path: PurePosixPath) -> bool:
         """Whether a file exists."""
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """The content of a file; None if it does not exist."""
 
-    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on; none if it does not exist. Close the generator to stop early."""
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
+    def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Give a running service's server read access to files in one folder of another service.
 
         Returns:
@@ -242,11 +242,11 @@ class Files(Protocol):
 class Data(Files, Protocol):
     """The nodes' data directories and fence markers, also of stopped nodes."""
 
-    def take_back(self, to: str) -> None:
+    def unshare_files(self, to: str) -> None:
         """Remove the files that `share_files` gave to a running service, if any."""
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        """Copy the WAL that was kept beside the data directory into a folder, which is created; returns the names."""
+        """Copy the WAL that was kept next to the data directory into a folder, which is created; returns the names."""
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
         """Remove the kept WAL with these names; WAL that cannot be removed yet stays."""
@@ -295,7 +295,7 @@ class Data(Files, Protocol):
         """
 
     def replace(self, name: str) -> None:
-        """Let a stopped node start as the primary, on the data that `run_apart` restored next to its data directory.
+        """Let a stopped node start as the primary, on the data that `run_isolated` restored next to its data directory.
 
         The old data directory is kept. Only safe if no other node can become the primary.
         """
@@ -309,5 +309,5 @@ class Data(Files, Protocol):
     def rebuilding(self, name: str) -> bool:
         """Whether a rebuild of the node is pending or in progress."""
 
-    def give_back(self, name: str) -> None:
+    def cancel_rebuild(self, name: str) -> None:
         """Undo `readmit(rebuild=True)` for a stopped node: restore its data and its marker."""

@@ -17,12 +17,12 @@ STRANDED, DAMAGED = "stranded", "damaged"
 # Restored data are next to the node's data directory; the node will start on them as the primary.
 RESTORED = "restored"
 UNKNOWN = "unknown"  # any other text: the node cannot be the primary, but nothing else follows
-BYTES_AT_MOST = 1024
+MAX_BYTES = 1024
 _WORDS = {FENCED, REJOIN, REINSTATE, REWINDING, REBUILD, STRANDED, DAMAGED, RESTORED, UNKNOWN}
 
 CONF = "postgresql.auto.conf"
 NOTE = "FENCED.txt"
-BEGINS = "include 'FENCED by haop"
+SEAL_PREFIX = "include 'FENCED by haop"
 
 
 def parse(text: str) -> str:
@@ -34,39 +34,39 @@ def parse(text: str) -> str:
     return text if text and all(word in _WORDS for word in text.split(" ")) else UNKNOWN
 
 
-def is_rebuild(word: str) -> bool:
+def is_rebuild(marker: str) -> bool:
     """Whether a clone is to replace the data.
 
     >>> is_rebuild("rebuild"), is_rebuild("rebuild fenced"), is_rebuild("fenced")
     (True, True, False)
     """
-    return word.split(" ", maxsplit=1)[0] == REBUILD
+    return marker.split(" ", maxsplit=1)[0] == REBUILD
 
 
-def keeps_back(word: str) -> bool:
+def blocks_primary(marker: str) -> bool:
     """Whether a node with this marker must not start as the primary; also true of an unknown text."""
-    return word not in {REINSTATE, RESTORED}
+    return marker not in {REINSTATE, RESTORED}
 
 
-def is_on_its_way(word: str) -> bool:
+def is_rejoining(marker: str) -> bool:
     """Whether a running node with this marker is about to become a standby and must not be stopped."""
-    return word in {REJOIN, REWINDING} or is_rebuild(word)
+    return marker in {REJOIN, REWINDING} or is_rebuild(marker)
 
 
-def needs_rebuild(word: str) -> bool:
+def needs_rebuild(marker: str) -> bool:
     """Whether only a rebuild can make the node a standby.
 
     >>> needs_rebuild("rewinding"), needs_rebuild("stranded"), needs_rebuild("fenced"), needs_rebuild("rebuild")
     (True, True, False, False)
     """
-    return word in {REWINDING, STRANDED, DAMAGED}
+    return marker in {REWINDING, STRANDED, DAMAGED}
 
 
-def requires_seal(word: str, is_running: Callable[[], bool]) -> bool:
+def requires_seal(marker: str, is_running: Callable[[], bool]) -> bool:
     """Whether no server may run on the data: haop seals them and kills any server that runs there.
 
     Args:
-        word: the text of the marker.
+        marker: the text of the marker.
         is_running: whether the node script or its server runs: it may be rewinding the data. Only called if needed.
 
     >>> requires_seal("fenced", lambda: True), requires_seal("rewinding", lambda: True)
@@ -74,21 +74,21 @@ def requires_seal(word: str, is_running: Callable[[], bool]) -> bool:
     >>> requires_seal("rewinding", lambda: False)
     True
     """
-    return word == FENCED or (needs_rebuild(word) and not is_running())
+    return marker == FENCED or (needs_rebuild(marker) and not is_running())
 
 
-def fenced(word: str, *, damaged: bool = False) -> str:
+def fenced(marker: str, *, damaged: bool = False) -> str:
     """The marker after a fence; the marks of an interrupted rewind and of a rebuild are kept.
 
     >>> fenced(""), fenced("fenced", damaged=True), fenced("rewinding"), fenced("rebuild rewinding")
     ('fenced', 'damaged', 'rewinding', 'rebuild rewinding')
     """
-    if needs_rebuild(word) or is_rebuild(word):
-        return word
+    if needs_rebuild(marker) or is_rebuild(marker):
+        return marker
     return DAMAGED if damaged else FENCED
 
 
-def readmitted(name: str, word: str, *, rebuild: bool = False) -> str:
+def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
     """The marker that allows a node to start again, but only as a standby.
 
     >>> readmitted("db1", "fenced"), readmitted("db1", "fenced", rebuild=True), readmitted("db1", "", rebuild=True)
@@ -97,12 +97,12 @@ def readmitted(name: str, word: str, *, rebuild: bool = False) -> str:
     Raises:
         HaopError: only a rebuild can make it a standby.
     """
-    if is_rebuild(word):
-        return word
+    if is_rebuild(marker):
+        return marker
     if rebuild:
-        return f"{REBUILD} {word}".strip()
-    _require_usable(name, word)
-    if needs_rebuild(word):
+        return f"{REBUILD} {marker}".strip()
+    _require_usable(name, marker)
+    if needs_rebuild(marker):
         raise HaopError(
             f"{name} cannot become a standby with its data: it can neither follow the primary nor be rewound",
             hint=f"clone it again: haop rebuild {name}",
@@ -110,7 +110,7 @@ def readmitted(name: str, word: str, *, rebuild: bool = False) -> str:
     return REJOIN
 
 
-def reinstated(name: str, word: str) -> str:
+def reinstated(name: str, marker: str) -> str:
     """The marker that allows a fenced node to start again in its former role.
 
     >>> reinstated("db1", "fenced")
@@ -119,25 +119,25 @@ def reinstated(name: str, word: str) -> str:
     Raises:
         HaopError: an interrupted rewind left its data unusable; only a rebuild is possible.
     """
-    _require_usable(name, before_rebuild(word))
+    _require_usable(name, before_rebuild(marker))
     return REINSTATE
 
 
-def _require_usable(name: str, word: str) -> None:
-    if word == REWINDING:
+def _require_usable(name: str, marker: str) -> None:
+    if marker == REWINDING:
         raise HaopError(
             f"{name} cannot start: an interrupted pg_rewind left its data unusable",
             hint=f"clone it again: haop rebuild {name}",
         )
 
 
-def before_rebuild(word: str) -> str:
+def before_rebuild(marker: str) -> str:
     """The marker from before a rebuild; "" if there was none.
 
     >>> before_rebuild("rebuild rewinding"), before_rebuild("rebuild"), before_rebuild("fenced")
     ('rewinding', '', 'fenced')
     """
-    return word.removeprefix(REBUILD).strip() if is_rebuild(word) else word
+    return marker.removeprefix(REBUILD).strip() if is_rebuild(marker) else marker
 
 
 def line(name: str) -> str:
@@ -147,7 +147,7 @@ def line(name: str) -> str:
     include 'FENCED by haop: another node may be primary; see FENCED.txt, or make it a standby: haop rejoin db1'
     """
     reason = f"another node may be primary; see {NOTE}, or make it a standby: haop rejoin {name}"
-    return f"{BEGINS}: {reason}'\n"
+    return f"{SEAL_PREFIX}: {reason}'\n"
 
 
 def note(name: str, marker: str) -> str:
@@ -155,7 +155,7 @@ def note(name: str, marker: str) -> str:
 
     Args:
         name: the node.
-        marker: the file name of the fence marker beside the data directory.
+        marker: the file name of the fence marker next to the data directory.
     """
     return f"""haop has FENCED {name}: another node was promoted, or was about to be.
 
@@ -172,6 +172,6 @@ To start it by hand, only if no other node is or will become primary:
 
     1. stop the guard: haop guard stop
     2. delete the fence marker {marker} beside this directory
-    3. delete the line that begins with {BEGINS} from {CONF}
+    3. delete the line that begins with {SEAL_PREFIX} from {CONF}
     4. delete this file
 """

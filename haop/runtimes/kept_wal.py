@@ -13,7 +13,7 @@ from haop.system.privileges import RunAs
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
-FOLDER = "discarded"  # suffix of a folder beside the data directory
+FOLDER = "discarded"  # suffix of a folder next to the data directory
 _CHUNK = 2**20
 _LARGEST_SEGMENT = 2**30
 
@@ -46,10 +46,10 @@ def collect_from_container(containers: "Containers", name: str, folder: PurePosi
     """Copy the WAL from a running or stopped container, as a tar stream; returns the names that were copied."""
     if containers.files.size(name, folder) is None:  # the usual case
         return []
-    from haop.docker.engine import translated  # noqa: PLC0415 - slow import, only needed to talk to Docker
+    from haop.docker.engine import translate_errors  # noqa: PLC0415 - slow import, only needed to talk to Docker
 
     found: set[str] = set()
-    with translated(f"read {folder} in {name}"):
+    with translate_errors(f"read {folder} in {name}"):
         chunks, _ = containers.client.get_archive(containers.id(name), str(folder), chunk_size=_CHUNK)
         with tarfile.open(fileobj=_Stream(chunks), mode="r|") as archive:  # type: ignore[call-overload]  # it only reads
             for member in archive:

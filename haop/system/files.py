@@ -30,7 +30,7 @@ def opened(folder: Path) -> Iterator[int]:
         os.close(descriptor)
 
 
-def of_kernel(path: str) -> bytes:
+def read_kernel_file(path: str) -> bytes:
     """A short file of /proc or /sys, with only three system calls; empty if it cannot be read."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -42,15 +42,15 @@ def of_kernel(path: str) -> bytes:
         return b""
 
 
-def whole(pieces: Iterable[bytes], name: object) -> bytes:
+def whole(chunks: Iterable[bytes], name: object) -> bytes:
     """Join the chunks of a server's file that is always small.
 
     Raises:
         HaopError: the file is too large to be PostgreSQL's own.
     """
     content = bytearray()
-    for piece in pieces:
-        content += piece
+    for chunk in chunks:
+        content += chunk
         if len(content) > _MAX_BYTES:
             raise HaopError(
                 f"{name} is larger than {_MAX_BYTES >> 20} MB",

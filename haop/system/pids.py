@@ -32,24 +32,24 @@ def identity(pid: int) -> str | None:
         return None
 
 
-def lives(pid: int, known: str | None) -> bool:
+def is_running(pid: int, expected: str | None) -> bool:
     """Whether exactly this process is still running."""
     try:
-        return known is not None and alive(psutil.Process(pid)) and identity(pid) == known
+        return expected is not None and alive(psutil.Process(pid)) and identity(pid) == expected
     except psutil.NoSuchProcess:
         return False
 
 
-def is_over(pid: int, known: str | None) -> bool:
+def has_exited(pid: int, expected: str | None) -> bool:
     """Whether exactly this process has exited."""
-    return not lives(pid, known)
+    return not is_running(pid, expected)
 
 
-def signal_to(pid: int, known: str | None, number: int) -> None:
+def send_signal(pid: int, expected: str | None, number: int) -> None:
     """Send a signal to exactly this process, if it is running."""
     with suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
-        if identity(pid) == known:
+        if identity(pid) == expected:
             try:
                 process.send_signal(number)
             except psutil.AccessDenied as error:
@@ -75,10 +75,10 @@ def paused(process: psutil.Process) -> bool:
     return False
 
 
-def is_awake(pid: int, known: str | None) -> bool:
+def is_awake(pid: int, expected: str | None) -> bool:
     """Whether exactly this process is neither stopped nor dead, from one short read. On False, check with psutil."""
-    fields = files.of_kernel(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
-    return bool(fields and known and fields[0] in "RSD" and known.endswith(f":{fields[19]}"))
+    fields = files.read_kernel_file(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
+    return bool(fields and expected and fields[0] in "RSD" and expected.endswith(f":{fields[19]}"))
 
 
 def is_stopped(pid: int) -> bool:

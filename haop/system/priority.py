@@ -16,10 +16,10 @@ from haop.system import programs
 from haop.system.waiting import meanwhile
 
 _NORMAL, _REAL_TIME = "normal", "real-time"
-_NICEST = -10
+_TARGET_NICE = -10
 _PACE_SECONDS = 0.5
 # MCL_CURRENT, MCL_FUTURE and MCL_ONFAULT of mlockall(2). Without the last each thread would take 8 MB for its stack.
-_WHAT_IS_USED = 1 | 2 | 4
+_MLOCKALL_FLAGS = 1 | 2 | 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Priority:
         return f"CPU {self.cpu}, I/O {self.io}, memory {'locked' if self.memory_locked else 'not locked'}"
 
 
-class Lateness:
+class SchedulingDelay:
     """The scheduling delay of a thread with normal priority, which also applies to the servers."""
 
     def __init__(self) -> None:
@@ -62,22 +62,22 @@ class Lateness:
 
 
 @contextmanager
-def raised() -> Iterator[tuple[Priority, Lateness]]:
+def raised() -> Iterator[tuple[Priority, SchedulingDelay]]:
     """Permanently raise the priority of the main thread and of the threads that it starts. Only on Linux.
 
     Programs that `haop.system.programs` starts keep the former priority. The delay is measured within this block.
     """
-    lateness = Lateness()
+    delay = SchedulingDelay()
     programs.keep_priority()
-    with meanwhile(lateness.wake, repeat(_PACE_SECONDS), name="lateness"):
-        yield (Priority(_raise_cpu(), _raise_io(), _lock_memory()) if sys.platform == "linux" else Priority()), lateness
+    with meanwhile(delay.wake, repeat(_PACE_SECONDS), name="lateness"):
+        yield (Priority(_raise_cpu(), _raise_io(), _lock_memory()) if sys.platform == "linux" else Priority()), delay
 
 
 def _raise_cpu() -> str:
     with suppress(OSError):  # fails also for root, in a cgroup without a real-time budget
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
         return _REAL_TIME
-    for value in range(_NICEST, os.nice(0)):  # RLIMIT_NICE may allow only a smaller increase
+    for value in range(_TARGET_NICE, os.nice(0)):  # RLIMIT_NICE may allow only a smaller increase
         with suppress(OSError):
             os.setpriority(os.PRIO_PROCESS, 0, value)
             break
@@ -98,6 +98,6 @@ def _lock_memory() -> bool:
     if soft != resource.RLIM_INFINITY:  # with a limit of 0, locking succeeds only with CAP_IPC_LOCK
         resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, hard))
     try:
-        return not ctypes.CDLL(None).mlockall(_WHAT_IS_USED)
+        return not ctypes.CDLL(None).mlockall(_MLOCKALL_FLAGS)
     finally:
         resource.setrlimit(resource.RLIMIT_MEMLOCK, (soft, hard))

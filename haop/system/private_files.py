@@ -14,12 +14,12 @@ from haop.system.state_file import sync_folder
 _NO_LINK = "haop does not follow links in this folder: the servers' user can change them; move the target here"
 
 
-def write(path: Path, text: str, room: Path | None = None) -> None:
-    """Replace a file atomically and flush it, but not its folder; may use the disk blocks of the file `room`."""
+def write(path: Path, text: str, spare_file: Path | None = None) -> None:
+    """Replace a file atomically and flush it, but not its folder; may use the disk blocks of the file `spare_file`."""
     temporary = path.with_name(f"{path.name}.new")
     temporary.unlink(missing_ok=True)
-    if room and _is_file(room):
-        descriptor, temporary = os.open(room, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK), room
+    if spare_file and _is_file(spare_file):
+        descriptor, temporary = os.open(spare_file, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK), spare_file
     else:
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:

@@ -65,7 +65,7 @@ def run(
 
 def watch(
     argv: Sequence[str],
-    say: Callable[[str], None],
+    report: Callable[[str], None],
     *,
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
@@ -82,22 +82,22 @@ def watch(
         for line in child.stdout:
             if text := line.strip():
                 lines.append(text)
-                say(text)
+                report(text)
     _LOG.debug("%s  %.3f s, code %d", shlex.join(argv), time.monotonic() - started, child.returncode)
     if child.returncode:
         last_lines = " / ".join(lines) or "no output"
         raise CommandFailed(f"{argv[0]} failed with exit code {child.returncode}: {last_lines}")
 
 
-def pieces(
+def stream(
     argv: Sequence[str],
-    say: Callable[[str], None],
+    report: Callable[[str], None],
     *,
     run_as: RunAs | None = None,
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
 ) -> Iterator[bytes]:
-    """Run a program without a time limit, and stream its stdout; `say` receives each line of stderr.
+    """Run a program without a time limit, and stream its stdout; `report` receives each line of stderr.
 
     Its stdin is closed when this process exits, so that the program can detect that.
 
@@ -109,16 +109,16 @@ def pieces(
         assert child.stdout
         assert child.stderr
 
-        def listen(errors: Iterable[str]) -> None:
+        def read_stderr(errors: Iterable[str]) -> None:
             for line in map(str.strip, errors):
                 lines.append(line)
-                say(line)
+                report(line)
 
-        reader = threading.Thread(target=listen, args=(child.stderr,), name=f"errors of {argv[0]}")
+        reader = threading.Thread(target=read_stderr, args=(child.stderr,), name=f"errors of {argv[0]}")
         reader.start()
         try:
-            while piece := child.stdout.buffer.read1(2**17):  # type: ignore[attr-defined]  # a text file has one
-                yield piece
+            while chunk := child.stdout.buffer.read1(2**17):  # type: ignore[attr-defined]  # a text file has one
+                yield chunk
         finally:
             assert child.stdin
             child.stdin.close()  # EOF asks the program to exit early
@@ -151,11 +151,11 @@ def _started(
             except OSError as error:
                 raise CommandFailed(f"cannot run {argv[0]}: {error.strerror}") from error
             stack.enter_context(child)
-            stack.push(partial(_end, child))
+            stack.push(partial(_terminate, child))
         yield child
 
 
-def _end(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: object) -> None:
+def _terminate(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: object) -> None:
     """Kill an interrupted program with all its children. It gets time to clean up, unless it timed out."""
     if kind:
         for number in (signal.SIGKILL,) if kind is subprocess.TimeoutExpired else (signal.SIGINT, signal.SIGKILL):
@@ -181,10 +181,10 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
     script = """ended=$1; shift
         while :; do "$@" </dev/null 2>&1; echo "$ended"; sleep 1; done &
         exec >/dev/null; cat; kill 0"""
-    ended = f"ended {uuid4()}"
+    exit_marker = f"ended {uuid4()}"
     lines: deque[str] = deque(maxlen=3)
     with _start(
-        ("sh", "-c", script, "sh", ended, *argv),
+        ("sh", "-c", script, "sh", exit_marker, *argv),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         env=_environment(environment),
@@ -198,7 +198,7 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
             for line in map(str.strip, child.stdout):
                 if line == ready:
                     break
-                if line == ended:
+                if line == exit_marker:
                     raise CommandFailed(f"{argv[0]} failed: {' / '.join(lines) or 'no output'}")
                 lines.append(line)
             yield

@@ -12,11 +12,11 @@ class Progress(Protocol):
         """A step that lasts as long as the context; yields a function that reports progress within the step."""
 
 
-class Unseen:
+class NoProgress:
     """Shows nothing; for callers that report in another way."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
         return nullcontext(lambda _: None)
 
 
-UNSEEN = Unseen()
+NO_PROGRESS = NoProgress()

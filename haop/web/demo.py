@@ -126,17 +126,17 @@ def asked(site: Site) -> Iterator[Pages]:
 
 def end(site: Site) -> None:
     """Stop the application after it has answered the current requests."""
-    pids.signal_to(site.pid, site.process, signal.SIGTERM)
+    pids.send_signal(site.pid, site.process, signal.SIGTERM)
     try:
         _await_exit(site)
     except DeadlineExceeded:
-        pids.signal_to(site.pid, site.process, signal.SIGKILL)  # its workers then exit by themselves
+        pids.send_signal(site.pid, site.process, signal.SIGKILL)  # its workers then exit by themselves
         _await_exit(site)
 
 
 def _await_exit(site: Site) -> None:
     wait_until(
-        lambda: not pids.lives(site.pid, site.process),
+        lambda: not pids.is_running(site.pid, site.process),
         deadline=_STOP_SECONDS,
         waiting_for=f"the application (process {site.pid}) to end",
     )
@@ -162,7 +162,7 @@ def _environment(cluster: Cluster) -> Mapping[str, str]:
 
 
 def _answers(site: Site) -> bool:
-    if not pids.lives(site.pid, site.process):
+    if not pids.is_running(site.pid, site.process):
         raise HaopError(f"the application ended at startup: {_log_tail(site.log)}")
     return _problem(site, _LIVE) is None
 

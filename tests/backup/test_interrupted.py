@@ -72,14 +72,14 @@ def test_killed_test_restore_leaves_no_stopped_process() -> None:
 RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
 DRILL_ENDS = "before haop.drills.feature.finish"
 POINTS = {
-    "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_apart", signal.SIGKILL),
+    "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
     "restore_recovered": (RESTORE, "after recover ", signal.SIGKILL),
     "restore_recovered_ctrl_c": (RESTORE, "after recover ", signal.SIGINT),
     "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
     "restore_nodes_stopped": (RESTORE, "after stop all nodes", signal.SIGKILL),
     "restore_primary_started": (RESTORE, "before set up roles", signal.SIGKILL),
-    "drill_recovering": (DRILL, "during haop.backup.service.BackupService.run_apart", signal.SIGKILL),
-    "drill_recovering_ctrl_c": (DRILL, "during haop.backup.service.BackupService.run_apart", signal.SIGINT),
+    "drill_recovering": (DRILL, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
+    "drill_recovering_ctrl_c": (DRILL, "during haop.backup.service.BackupService.run_isolated", signal.SIGINT),
 }
 
 

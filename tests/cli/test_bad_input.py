@@ -568,7 +568,7 @@ def disk(folder: Path, newest: Installation, monkeypatch: pytest.MonkeyPatch) ->
     if not AS_ROOT:
         pytest.skip("only root can mount a small file system")
     if newest.wheel:  # else haop may have to copy PostgreSQL onto the disk, which would fill it
-        monkeypatch.setenv("HAOP_PG_BINDIR", str(preflight.copied(newest, folder)))
+        monkeypatch.setenv("HAOP_PG_BINDIR", str(preflight.copy_package(newest, folder)))
     where = folder / "disk"
     where.mkdir()
 
@@ -650,7 +650,7 @@ def test_full_disk_leaves_no_partial_copy_of_postgres(newest: Installation, disk
         pytest.skip("this machine's newest PostgreSQL is not a wheel, and is never copied")
     where = disk("10m")
     with pytest.raises(OSError, match="No space left on device") as full:
-        preflight.copied(newest, where)
+        preflight.copy_package(newest, where)
     assert full.value.errno == errno.ENOSPC
     assert list(where.iterdir()) == []
 

@@ -74,7 +74,7 @@ def test_restarted_node_is_not_fenced_as_dead(
     observed_runtime: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The server started before the fence marker existed. A later start would be refused."""
-    monkeypatch.setattr(Containers, "has_lost_its_first_process", lambda *_: True)
+    monkeypatch.setattr(Containers, "init_process_exited", lambda *_: True)
     assert not observed_runtime.data.fence_dead(standby)
 
 
@@ -102,7 +102,7 @@ def test_no_fast_fencing_if_kernel_shows_no_containers(
     observed_runtime: ComposeRuntime, standby: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulates Docker in a virtual machine, whose processes the host's kernel does not show."""
-    monkeypatch.setattr(kernel, "is_of", lambda *_: False)
+    monkeypatch.setattr(kernel, "belongs_to", lambda *_: False)
     assert not observed_runtime.data.fence_dead(standby)
     found = observed_runtime.state(standby)
     assert (found.state, found.fenced) == (State.RUNNING, False)
@@ -115,7 +115,7 @@ def test_unreadable_processes_count_as_running(monkeypatch: pytest.MonkeyPatch) 
         raise OSError(errno.ENFILE, os.strerror(errno.ENFILE))
 
     monkeypatch.setattr(kernel, "open", refuse, raising=False)
-    assert kernel.runs("any container")
+    assert kernel.has_processes("any container")
 
 
 def test_paused_primary_fails_over_while_docker_kill_hangs(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -128,7 +128,7 @@ def test_paused_primary_fails_over_while_docker_kill_hangs(shop: Cluster, monkey
         kill(self, container)
 
     def note(event: str, _node: str) -> None:
-        ran[event] = kernel.runs(own)
+        ran[event] = kernel.has_processes(own)
         if event == "promoted":
             promoted.set()
 
@@ -153,7 +153,7 @@ def test_fence_fails_if_docker_wrongly_reports_an_exit(
 
     with monkeypatch.context() as faking:
         faking.setattr(containers, "users", lambda *_: [])
-        faking.setattr(containers, "_END_SECONDS", 0.1)
+        faking.setattr(containers, "_EXIT_SECONDS", 0.1)
         faking.setattr(signal, "pidfd_send_signal", refuse)
         with pytest.raises(HaopError, match="which Docker reports as ended"):
             observed_runtime.data.fence(standby)
@@ -172,7 +172,7 @@ def test_unrelated_process_with_reused_pid_is_not_killed(
 ) -> None:
     """A mock: a test cannot make the kernel reuse a PID at the right moment."""
     container = uuid4().hex
-    assert kernel.first_process({"Id": container, "State": {"Pid": sleeper.pid}}) is None
+    assert kernel.init_pidfd({"Id": container, "State": {"Pid": sleeper.pid}}) is None
     monkeypatch.setattr(kernel, "_processes", lambda _: [sleeper.pid])
     kernel.kill(container)
     sleeper.terminate()
@@ -199,13 +199,13 @@ def test_frozen_cgroup_is_detected_and_killed(
             afterwards.callback(step)
         afterwards.callback((group / switch).write_text, thawed)
         (group / "cgroup.procs").write_text(str(sleeper.pid))
-        assert kernel.runs(container)
+        assert kernel.has_processes(container)
         assert not kernel.is_frozen(sleeper.pid, container)
         (group / switch).write_text(frozen)
         wait_until(lambda: kernel.is_frozen(sleeper.pid, container), deadline=30, waiting_for="the cgroup to freeze")
         kernel.kill(container)
         assert sleeper.wait(30) == -signal.SIGKILL
-        assert not kernel.runs(container)
+        assert not kernel.has_processes(container)
 
 
 @pytest.mark.parametrize(
@@ -223,4 +223,4 @@ def test_cpu_share_common_to_all_containers_is_detected(
     groups: str, common: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kernel, "_groups", lambda _: groups.encode())  # a machine has only one of these cgroup layouts
-    assert kernel.has_common_share({"Id": "ID", "State": {"Pid": 7}}) is common
+    assert kernel.in_shared_cgroup({"Id": "ID", "State": {"Pid": 7}}) is common

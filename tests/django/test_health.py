@@ -19,7 +19,7 @@ from hypothesis import strategies as some
 
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
@@ -129,7 +129,7 @@ def test_standby_timeline_comes_from_the_wal_receiver(plain: Cluster, open_site:
     support.sql(plain, support.primary_of(plain), "GRANT pg_read_all_stats TO shop")
     try:
         plain.runtime.kill(support.primary_of(plain))
-        plain.engine.failover(None).run(UNSEEN, ignore_event)
+        plain.engine.failover(None).run(NO_PROGRESS, ignore_event)
         restore_health(plain)
 
         def timelines() -> set[int | None]:

@@ -116,14 +116,14 @@ def test_every_drill_has_a_test_case_that_runs_it():
 
 @only_local  # the guard waits in the same way with containers
 def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
-    signal_to = pids.signal_to
+    signal_to = pids.send_signal
 
     def late(*arguments):
         time.sleep(1.5)  # many times as long as a promotion takes
         signal_to(*arguments)
 
     support.await_health(shop)
-    monkeypatch.setattr(pids, "signal_to", late)
+    monkeypatch.setattr(pids, "send_signal", late)
     report = DrillRun(shop, find("guard-killed"), Quiet()).run()
     assert report.verdict.result is Result.PASSED, report.verdict.reasons
     order = ["guard killed", "promoted"]

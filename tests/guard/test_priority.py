@@ -69,7 +69,7 @@ def test_unprivileged_user_gets_best_effort_priority() -> None:
 @pytest.mark.quick
 def test_scheduling_delay_is_reported_until_next_wakeup(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(priority, "monotonic", iter((0.0, 2.5, 3.5, 3.6, 4.0, 4.1)).__next__)
-    lateness = priority.Lateness()
+    lateness = priority.SchedulingDelay()
     assert lateness.seconds() == 2
     lateness.wake()
     assert lateness.seconds() == 3

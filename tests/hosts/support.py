@@ -43,7 +43,7 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
     try:
         yield cluster
     finally:
-        cluster.runtime.down(volumes=True, say=print)
+        cluster.runtime.down(volumes=True, report=print)
 
 
 def image(where: Path) -> str:
@@ -52,7 +52,7 @@ def image(where: Path) -> str:
     try:
         cluster.runtime.create(cluster.services(), support.Quiet().step)
     finally:
-        cluster.runtime.down(volumes=True, say=print)
+        cluster.runtime.down(volumes=True, report=print)
     return next(service.image for service in cluster.services().values() if service.build and service.image)
 
 

@@ -14,7 +14,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.errors import ConnectionFailed, HostSilent
+from haop.errors import ConnectionFailed, HostUnreachable
 from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.finding import Severity
@@ -143,10 +143,10 @@ def test_ssh_alias_keeps_its_case_and_refused_forwarding_is_reported(shop, lab):
     known = f" IdentityFile {keys}/id\n GlobalKnownHostsFile {keys}/known_hosts\n"
     config.write_text(f"Host {alias}\n HostName {machine.address}\n{known}")
     try:
-        with pytest.raises(HostSilent, match="Docker on h1 does not answer"):
+        with pytest.raises(HostUnreachable, match="Docker on h1 does not answer"):
             ssh.engine(replace(host, docker=f"{host.docker}/run/no-docker.sock"))
         authorized.write_text(f"no-port-forwarding {key}")
-        with pytest.raises(HostSilent, match="the ssh server of h1 refuses to forward"):
+        with pytest.raises(HostUnreachable, match="the ssh server of h1 refuses to forward"):
             ssh.engine(host)
         authorized.write_text(key)
         assert run(("docker", "-H", ssh.engine(host), "info", "--format", "{{.Name}}")).stdout.strip() == "h1"

@@ -47,4 +47,4 @@ def kill_and_complete(haop, folder, at, elsewhere, sooner=None):
         assert done.code == 0, done.out + done.err
         assert status.observe(cluster).health is Health.HEALTHY
     finally:
-        cluster.runtime.down(volumes=True, say=print)
+        cluster.runtime.down(volumes=True, report=print)

@@ -8,7 +8,7 @@ from haop.model.service import State
 from haop.operations import status
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
@@ -37,7 +37,7 @@ def _logs(shop):
 def test_up_after_down_starts_the_last_primary_first(haop, shop):
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert haop("-C", root, "down").code == 0
-    shop.runtime.create(shop.services(), UNSEEN.step)  # simulates an interrupted `up`
+    shop.runtime.create(shop.services(), NO_PROGRESS.step)  # simulates an interrupted `up`
     states = [shop.runtime.state(node).state for node in ("db1", "db2")]
     assert states == [State.STOPPED] * 2, "up --from-backup replaces nodes that are absent"
     done = haop("-C", root, "up")
@@ -51,13 +51,13 @@ def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
     """The last primary does not start, so the standby is promoted."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     with Writer(shop, []) as writer:
-        stopped = down(shop, UNSEEN, volumes=False, report=print)
+        stopped = down(shop, NO_PROGRESS, volumes=False, report=print)
     start = shop.runtime.start
     with monkeypatch.context() as late:
         late.setattr(shop.runtime, "start", lambda service: None if service.name == primary else start(service))
-        up(shop, UNSEEN)
+        up(shop, NO_PROGRESS)
     rows = support.sql(shop, standby, "SELECT n FROM moved", database="shop")
-    assert up(shop, UNSEEN).health is Health.HEALTHY
+    assert up(shop, NO_PROGRESS).health is Health.HEALTHY
     assert set(writer.acknowledged) - {n for (n,) in rows} == set()
     assert stopped == (primary, standby)
 
@@ -73,7 +73,7 @@ def test_an_interrupted_down_promotes_no_standby_and_up_allows_failovers_again(s
         waiting_for=f"{standby} to decline the promotion",
     )
     assert (shop.engine.observe().primary, shop.runtime.state(primary).state) == (None, State.STOPPED)
-    assert up(shop, UNSEEN).health is Health.HEALTHY
+    assert up(shop, NO_PROGRESS).health is Health.HEALTHY
     assert support.primary_of(shop) == primary
     wait_until(
         lambda: "tags" not in shop.engine.call_api(standby, "/patroni").body, deadline=30, waiting_for="the reload"

@@ -108,7 +108,7 @@ def _images(folder):
     try:
         made.runtime.create(made.services(), support.Quiet().step)
     finally:
-        made.runtime.down(volumes=True, say=print)
+        made.runtime.down(volumes=True, report=print)
     return [PROXY_IMAGE, f"postgres:{support.PATRONI_POSTGRES}", *{each.image for each in made.services().values()}]
 
 
@@ -225,7 +225,7 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
 
 
 def test_moved_cluster_admits_no_other_address_and_moves_back(rented):
-    rented.cluster.runtime.down(volumes=True, say=print)
+    rented.cluster.runtime.down(volumes=True, report=print)
     for host in rented.hosts:
         host.run("nft", "flush", "ruleset")
     with support.folder() as folder, ExitStack() as stack:

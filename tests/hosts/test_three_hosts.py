@@ -294,7 +294,7 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
 
 def test_move_from_compose_to_hosts_and_back_loses_no_write(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
-    cluster.runtime.down(volumes=True, say=print)
+    cluster.runtime.down(volumes=True, report=print)
     with support.folder() as folder:
         old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
         new = folder / "new"

@@ -94,7 +94,7 @@ def switch_and_kill(shop, victims, at, sooner):
     assert guard
     with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:
         if "guard" in victims:
-            pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
+            pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
         if "pooler" in victims:
             shop.runtime.kill(Pooler.name)
         moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)

@@ -27,7 +27,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.runtimes.base import Data
 from haop.system.clock import SystemClock
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -223,7 +223,7 @@ def test_delayed_standby_is_last_resort(
             return salvage_wal(data, dead, standby, *given)
 
         monkeypatch.setattr(module, "salvage_wal", noted)
-        done = cluster.engine.failover(None).run(UNSEEN, ignore_event)
+        done = cluster.engine.failover(None).run(NO_PROGRESS, ignore_event)
         assert tried == (["db3"] if disk == "whole" else ["db3", "db2"])
         assert done.node == tried[-1]
         assert support.sql(cluster, done.node, "SELECT count(*) FROM paid") == [(51000,)]

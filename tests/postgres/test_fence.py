@@ -53,7 +53,7 @@ def fenced(shop: Cluster) -> Iterator[tuple[Cluster, str, str]]:
     for node in (old, new):
         conf = (support.streaming(shop).data.read(node, _CONF) or b"").decode()
         assert "FENCED" not in conf
-        assert not support.streaming(shop).data.holds(node, _NOTE)
+        assert not support.streaming(shop).data.has_file(node, _NOTE)
 
 
 @pytest.fixture
@@ -110,10 +110,10 @@ def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) ->
     old = support.primary_of(shop)
     support.sql(shop, old, "ALTER SYSTEM SET work_mem = '6MB'")
     support.streaming(shop).data.fence(old)
-    assert support.streaming(shop).data.holds(old, _NOTE)
+    assert support.streaming(shop).data.has_file(old, _NOTE)
     reinstate(support.streaming(shop), old)
     assert support.sql(shop, old, "SHOW work_mem") == [("6MB",)]
-    assert not support.streaming(shop).data.holds(old, _NOTE)
+    assert not support.streaming(shop).data.has_file(old, _NOTE)
     assert b"FENCED" not in (support.streaming(shop).data.read(old, _CONF) or b"")
 
 

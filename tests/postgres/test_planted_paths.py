@@ -205,7 +205,7 @@ def _run_all_operations(cluster: Cluster, node: str) -> str:
         lambda: data.fence(node),
         lambda: data.enforce(node),
         lambda: data.readmit(node, rebuild=True),
-        lambda: data.give_back(node),
+        lambda: data.cancel_rebuild(node),
         lambda: data.reinstate(node),
         lambda: data.collect(node, into),
         lambda: runtime.provide(cluster.services()),

@@ -162,9 +162,9 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     assert not support.streaming(shop).data.rebuilding(standby)
     assert restarts_automatically(shop, standby)
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for="the old data to follow")
-    assert support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
+    assert support.streaming(shop).data.has_file(standby, PurePosixPath("as-it-was"))
     assert rejoin.rebuild(shop, standby, Quiet()).startswith("rebuild: ")
-    assert not support.streaming(shop).data.holds(standby, PurePosixPath("as-it-was"))
+    assert not support.streaming(shop).data.has_file(standby, PurePosixPath("as-it-was"))
     assert restarts_automatically(shop, standby)
 
 

@@ -13,7 +13,7 @@ from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, rejoin, status
 from haop.operations.up import up
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import only_local
@@ -56,7 +56,7 @@ def test_fenced_standby_rejoins_without_rewind(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
     assert_refuses_to_start(shop, standby)
-    shop.engine.rejoin(standby).run(UNSEEN, ignore_event)
+    shop.engine.rejoin(standby).run(NO_PROGRESS, ignore_event)
     assert support.streaming(shop).last_decision(standby).startswith(f"follow: {primary} on timeline ")
     assert not shop.runtime.state(standby).fenced
     assert shop.engine.observe().streams(standby)
@@ -110,7 +110,7 @@ def test_crashed_and_fenced_standby_rejoins_without_rewind(shop: Cluster) -> Non
     shop.runtime.kill(standby)
     support.streaming(shop).data.fence(standby)
     support.sql(shop, primary, "DELETE FROM busy")
-    shop.engine.rejoin(standby).run(UNSEEN, ignore_event)
+    shop.engine.rejoin(standby).run(NO_PROGRESS, ignore_event)
     assert support.streaming(shop).last_decision(standby).startswith(f"follow: {primary} on timeline ")
     assert shop.engine.observe().streams(standby)
     assert_replicates(shop, standby, "after_the_crash")
@@ -176,10 +176,10 @@ def test_stop_waits_for_running_rewind(shop: Cluster, folder: Path) -> None:
     vars(runtime)["_bindir"] = slow_rewind(support.local(shop)._bindir, folder)
     runtime.data.readmit(old)
     runtime.start(shop.engine.services()[old])
-    wait_until(lambda: runtime._folders.word(old) == "rewinding", deadline=30, waiting_for="a rewind")
+    wait_until(lambda: runtime._folders.read_marker(old) == "rewinding", deadline=30, waiting_for="a rewind")
     runtime.stop(old)
     assert runtime.state(old).state is State.STOPPED
-    assert runtime._folders.word(old) == ""
+    assert runtime._folders.read_marker(old) == ""
     shop.runtime.start(shop.engine.services()[old])
     wait_until(lambda: shop.engine.observe().streams(old), deadline=30, waiting_for=f"{old} to stream")
     assert support.sql(shop, old, "SELECT to_regclass('lost')") == [(None,)]

@@ -17,7 +17,7 @@ from haop.operations import failover, rejoin, render, restart, switchover
 from haop.operations.down import down
 from haop.operations.up import up
 from haop.project import intent, load
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -84,7 +84,7 @@ def test_failover_chooses_candidate_again_after_fencing(shop: Cluster, monkeypat
         fence(name)
 
     monkeypatch.setattr(support.streaming(shop).data, "fence", late)
-    done = shop.engine.failover(None).run(UNSEEN, ignore_event)
+    done = shop.engine.failover(None).run(NO_PROGRESS, ignore_event)
     monkeypatch.undo()
     assert done.node == other
     assert support.sql(shop, other, "SELECT count(*) FROM confirmed") == [(1000,)]

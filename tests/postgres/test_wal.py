@@ -30,7 +30,7 @@ class Server:
     def __init__(self, folder: Path, major: int) -> None:
         self.data = folder / "data"
         self.port = support.free_ports(1)
-        self._run_as = preflight.choose(None, folder)
+        self._run_as = preflight.choose_user(None, folder)
         self.programs = support.runnable_bindir(major, self._run_as, folder)
         folder.chmod(0o777)
         self._do("initdb", "-D", str(self.data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--wal-segsize=1")

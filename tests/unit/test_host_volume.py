@@ -6,7 +6,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from haop.docker.host_volume import HostVolume, OutOfReachError
+from haop.docker.host_volume import DirectAccessError, HostVolume
 
 DATA = PurePosixPath("/var/lib/postgresql/data")
 
@@ -32,12 +32,12 @@ def host_volume(volume: Path) -> HostVolume:
 def test_read_whole_file_from_offset_and_missing_file(host_volume: HostVolume) -> None:
     assert host_volume.read(DATA / "pgdata/PG_VERSION") == b"18\n"
     assert host_volume.size(DATA / "pgdata/PG_VERSION") == 3
-    pieces = host_volume.pieces(DATA / "pgdata/pg_wal/1", 999_995)
+    pieces = host_volume.read_chunks(DATA / "pgdata/pg_wal/1", 999_995)
     assert b"".join(pieces) == b"56789"
     for missing in ("pgdata/none", "none/none"):
         assert host_volume.read(DATA / missing) is None
         assert host_volume.size(DATA / missing) is None
-        assert list(host_volume.pieces(DATA / missing, 0)) == []
+        assert list(host_volume.read_chunks(DATA / missing, 0)) == []
 
 
 @pytest.mark.parametrize("path", ["link", "pgdata/folder/secret", "pgdata/../../secret", "pgdata/pipe", "pgdata"])
@@ -45,10 +45,10 @@ def test_read_refuses_symlinks_and_special_files(host_volume: HostVolume, volume
     (volume / "link").symlink_to(volume.parent / "secret")
     (volume / "pgdata" / "folder").symlink_to(volume.parent)
     os.mkfifo(volume / "pgdata" / "pipe")
-    with pytest.raises(OutOfReachError):
+    with pytest.raises(DirectAccessError):
         host_volume.read(DATA / path)
-    with pytest.raises(OutOfReachError):
-        list(host_volume.pieces(DATA / path, 0))
+    with pytest.raises(DirectAccessError):
+        list(host_volume.read_chunks(DATA / path, 0))
 
 
 def test_write_reuses_the_reserved_space(host_volume: HostVolume, volume: Path) -> None:
@@ -67,7 +67,7 @@ def test_write_follows_no_symlink(host_volume: HostVolume, volume: Path, name: s
     secret = volume.parent / "secret"
     (volume / name).symlink_to(secret)
     if name == "pgdata.room":
-        with pytest.raises(OutOfReachError):
+        with pytest.raises(DirectAccessError):
             host_volume.write(DATA / "pgdata.fence", "fenced\n", DATA / "pgdata.room")
     else:
         host_volume.write(DATA / "pgdata.fence", "fenced\n", DATA / "pgdata.room")

@@ -41,7 +41,7 @@ def test_killing_orphans_takes_linear_time(monkeypatch: pytest.MonkeyPatch, tmp_
     inspections = []
     for count in (100, 400):
         orphans = Orphans(count, monkeypatch)
-        processes.end_all(tmp_path, os.getuid(), clock=orphans)
+        processes.kill_servers(tmp_path, os.getuid(), clock=orphans)
         assert orphans.living == []
         assert orphans.killed == list(range(1, count + 1)), "each is signalled once"
         inspections.append(orphans.inspections)
@@ -53,7 +53,7 @@ def test_kill_runs_with_realtime_priority_and_restores_it(monkeypatch: pytest.Mo
     monkeypatch.setattr(os, "sched_setscheduler", lambda _pid, policy, _param: asked.append(policy))
     orphans = Orphans(1, monkeypatch)
     with pytest.raises(HaopError, match="process 1 does not exit"):
-        processes.end_all(tmp_path, os.getuid(), seconds=-1, clock=orphans)
+        processes.kill_servers(tmp_path, os.getuid(), seconds=-1, clock=orphans)
     assert asked == [os.SCHED_FIFO, os.sched_getscheduler(0)]
 
 
@@ -63,7 +63,7 @@ def test_kill_works_without_realtime_permission(monkeypatch: pytest.MonkeyPatch,
 
     monkeypatch.setattr(os, "sched_setscheduler", refuse)
     orphans = Orphans(3, monkeypatch)
-    processes.end_all(tmp_path, os.getuid(), clock=orphans)
+    processes.kill_servers(tmp_path, os.getuid(), clock=orphans)
     assert orphans.living == []
 
 

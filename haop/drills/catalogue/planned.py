@@ -5,7 +5,7 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.project import guard_hold
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 
 
 class Nothing(Drill):
@@ -44,7 +44,7 @@ class Switchover(Drill):
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster, stage.note) as note,
         ):
-            stage.cluster.engine.switchover(None).run(UNSEEN, note)
+            stage.cluster.engine.switchover(None).run(NO_PROGRESS, note)
 
 
 class RollingRestart(Drill):
@@ -66,7 +66,7 @@ class RollingRestart(Drill):
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster) as note,
         ):
-            stage.cluster.engine.restart(UNSEEN, rolling=True, note=note)
+            stage.cluster.engine.restart(NO_PROGRESS, rolling=True, note=note)
 
 
 DRILLS = (Nothing(), Switchover(), RollingRestart())

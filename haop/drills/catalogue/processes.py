@@ -187,7 +187,7 @@ class GuardKilled(Drill):
             lambda: runtime.state(stage.target).fenced, deadline=30, pause=0.001, waiting_for="the guard to fence it"
         )
         if guard:
-            pids.signal_to(guard.pid, guard.process, signal.SIGKILL)
+            pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
         stage.fault_resources.close()  # the next guard does not wait
         if not guard or stage.promotion():  # a guard that an older haop has started does not wait

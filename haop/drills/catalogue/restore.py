@@ -17,7 +17,7 @@ from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 
 _ARCHIVE_SECONDS = 60.0
@@ -83,7 +83,7 @@ def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int
     service = BackupService.of(stage.cluster)
     newest = choice.route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
-        recovery = Recovery.of_running(stage.cluster, target, UNSEEN)
+        recovery = Recovery.of_running(stage.cluster, target, NO_PROGRESS)
         database = stage.cluster.project.spec.database
         found = recovery.audit(database, queries.ROWS, lambda event: stage.note(event, stage.target))
     except HaopError as error:

@@ -78,7 +78,7 @@ class Converging:
                 hint="haop status, then haop logs",
             )
         started += etcd_members.converge(nodes, self._services, self._progress)
-        for orphan in nodes.hosts.strays.find():
+        for orphan in nodes.hosts.orphan_finder.find():
             if not orphan.has_data:
                 nodes.runtime.remove(nodes.hosts.name_of(orphan))
         return (*started, *self.start(Kind.SIDECAR))
@@ -93,7 +93,7 @@ class Converging:
     def _stop_orphans(self) -> None:
         """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
         nodes = self._nodes
-        for orphan in nodes.hosts.strays.find():
+        for orphan in nodes.hosts.orphan_finder.find():
             if (
                 orphan.service in nodes.spec.sidecars or orphan.service not in features.sidecar_names()
             ) and orphan.is_running:

@@ -25,7 +25,7 @@ from haop.model.service import Service
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.project.audit import record
-from haop.system.progress import UNSEEN, Progress
+from haop.system.progress import NO_PROGRESS, Progress
 
 _WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that may start before etcd does, or stop it
 
@@ -123,7 +123,7 @@ class PatroniEngine(PatroniNodes):
 
     def activate_restored_data(self, node: str, primary: str) -> tuple[str, str]:
         """Starts etcd first: it may be down after a total loss."""
-        converge.Converging(self, self.services(), UNSEEN).start_etcd()
+        converge.Converging(self, self.services(), NO_PROGRESS).start_etcd()
         return restore.activate_restored_data(self, node, primary)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:

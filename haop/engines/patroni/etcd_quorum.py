@@ -97,7 +97,9 @@ def _recover(
     """Recover after most members lost their data or addresses: one forms a new cluster, and the others join later."""
     first, urls = next(iter(lists)), etcd_members.urls(nodes)
     orphans = [
-        orphan for orphan in nodes.hosts.strays.find() if orphan.service.startswith(VOTER) and not orphan.has_data
+        orphan
+        for orphan in nodes.hosts.orphan_finder.find()
+        if orphan.service.startswith(VOTER) and not orphan.has_data
     ]
     # A member that haop can stop, or that has no data, cannot be part of another majority.
     reached = {*lists, *(orphan.service for orphan in orphans)}

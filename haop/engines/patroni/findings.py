@@ -6,7 +6,7 @@ from typing import Any
 
 from haop.engines.patroni import etcd_members, survey
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import ConnectionFailed, HostSilent, Refused
+from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
 from haop.etcd.client import Health
 from haop.etcd.https import SECONDS
@@ -142,7 +142,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
 def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     """Findings about secrets and members that differ from the project's. They need no primary."""
     if any(isinstance(node, Unreachable) and node.refuses for node in status.nodes):
-        with suppress(HostSilent):
+        with suppress(HostUnreachable):
             if nodes.hosts.has_newer_secrets():
                 yield Finding(
                     code="env-outdated",

@@ -16,7 +16,7 @@ from haop.engines.patroni import dynamic_configuration, etcd_members, shutdown, 
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import await_primary
 from haop.engines.patroni.survey import EtcdKeys
-from haop.errors import ConnectionFailed, HostSilent, Refused
+from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
 from haop.model.config.hosts import VOTER
 from haop.model.service import State
@@ -63,7 +63,7 @@ class HostChanges:
     def run(self, progress: Progress, note: EventCallback) -> None:
         """Switch over if necessary, and stop the moved nodes; `haop up` starts them at their new addresses."""
         nodes = self._nodes
-        nodes.hosts.strays.record_hosts()
+        nodes.hosts.orphan_finder.record_hosts()
         if switch := self._switch:
             with (
                 progress.step(f"switch over {switch}"),
@@ -139,7 +139,9 @@ class HostChanges:
         running = {name: settings for name in urls if (settings := self._settings(name, etcd_members.SETTINGS))}
         staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
         orphans = (
-            orphan for orphan in nodes.hosts.strays.find() if orphan.service.startswith(VOTER) and not orphan.has_data
+            orphan
+            for orphan in nodes.hosts.orphan_finder.find()
+            if orphan.service.startswith(VOTER) and not orphan.has_data
         )
         leaving = sorted({*running.keys() - staying, *(orphan.service for orphan in orphans if orphan.is_running)})
         if not leaving:
@@ -158,7 +160,7 @@ class HostChanges:
 
     def _settings(self, service: str, file: PurePosixPath) -> Mapping[str, Any] | None:
         """The settings of a service that is running, or that Docker keeps restarting."""
-        with suppress(HostSilent):
+        with suppress(HostUnreachable):
             containers = self._nodes.hosts.containers(service)
             found = containers.inspect(service)
             if found and found["State"]["Running"] and (text := containers.files.read(service, FILES / file)):
@@ -168,9 +170,9 @@ class HostChanges:
 
 def record(nodes: PatroniNodes, *, forget_silent: bool) -> None:
     """Record, locally and in etcd for other operators, that the cluster has a database and which hosts it uses."""
-    nodes.hosts.strays.record_hosts()
+    nodes.hosts.orphan_finder.record_hosts()
     if forget_silent:
-        nodes.hosts.strays.forget_silent_hosts()
+        nodes.hosts.orphan_finder.forget_unreachable_hosts()
     known = deployment.Deployment(deployment.read(nodes.project).hosts, has_database=True)
     deployment.write(nodes.project, known)
     client.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), known.to_json())

@@ -66,7 +66,7 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
 def _start(nodes: PatroniNodes, progress: Progress) -> None:
     """Start etcd, write the current address of the other primary into Patroni's configuration, and start the nodes."""
     services = nodes.services()
-    nodes.hosts.strays.record_hosts()
+    nodes.hosts.orphan_finder.record_hosts()
     nodes.runtime.create(services, progress.step)
     converging = Converging(nodes, services, progress)
     converging.start_etcd()

@@ -9,9 +9,9 @@ from pathlib import PurePosixPath
 from typing import Any
 from urllib.parse import urlsplit
 
-from haop.docker.helpers import run_apart
+from haop.docker.helpers import run_isolated
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import HaopError, HostSilent, Refused
+from haop.errors import HaopError, HostUnreachable, Refused
 from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
@@ -160,7 +160,7 @@ def survey(nodes: PatroniNodes) -> Survey:
             try:
                 if nodes.runtime.state(name).state is not State.UNKNOWN:
                     read[name] = _data(nodes, name)
-            except HostSilent:
+            except HostUnreachable:
                 return
             except HaopError as error:
                 damaged[name] = error.message
@@ -194,7 +194,7 @@ def run_on_volume(nodes: PatroniNodes, node: str, script: str) -> str:
     found = containers.inspect(node)
     assert found, "it was created"
     path = f"PATH=/usr/lib/postgresql/{nodes.spec.postgres}/bin:$PATH"
-    pieces = run_apart(
+    pieces = run_isolated(
         containers,
         found["Config"]["Image"],
         ("sh", "-euc", f"{path}; {script}"),

@@ -31,17 +31,17 @@ class ArchivedWal:
             highest: the highest timeline of all promotions.
         """
         later = range(at.timeline + 1, highest + 2)
-        if any(self.holds("", _WAL / f"{timeline:08X}.history") for timeline in later):
+        if any(self.has_file("", _WAL / f"{timeline:08X}.history") for timeline in later):
             return False
         layout = WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
         number = at.received.position // at.segment
         current, following = (_WAL / layout.name(each) for each in (number, number + 1))
-        if self.holds("", following):
+        if self.has_file("", following):
             return False
-        with closing(self.pieces("", current, 0)) as content:
+        with closing(self.read_chunks("", current, 0)) as content:
             if not any(next(content, b"")):  # nothing of this segment was received; but the archive must be there
-                return number > 0 and self.holds("", _WAL / layout.name(number - 1))
-        wal = Wal(lambda name, offset: self.pieces("", _WAL / name, offset), layout)
+                return number > 0 and self.has_file("", _WAL / layout.name(number - 1))
+        wal = Wal(lambda name, offset: self.read_chunks("", _WAL / name, offset), layout)
         try:
             return wal.end(Lsn(number * at.segment)) <= at.received
         except UnreadableWalError:
@@ -50,11 +50,11 @@ class ArchivedWal:
     def _archived_path(self, path: PurePosixPath) -> PurePosixPath:
         """The path of a WAL file in the archive; the segment that was being received has the suffix `.partial`."""
         file = self._folder / path.name
-        return file if self._data.holds(self._service, file) else file.with_name(f"{file.name}.partial")
+        return file if self._data.has_file(self._service, file) else file.with_name(f"{file.name}.partial")
 
-    def holds(self, name: str, path: PurePosixPath) -> bool:
+    def has_file(self, name: str, path: PurePosixPath) -> bool:
         """Whether the archive has this file."""
-        return self._data.holds(self._service, self._archived_path(path))
+        return self._data.has_file(self._service, self._archived_path(path))
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """A history file."""
@@ -62,10 +62,10 @@ class ArchivedWal:
             raise HaopError("the archive has less WAL than the standby")
         return self._data.read(self._service, self._archived_path(path))
 
-    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a segment."""
-        return self._data.pieces(self._service, self._archived_path(path), offset)
+        return self._data.read_chunks(self._service, self._archived_path(path), offset)
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
+    def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Make these files readable for the server of the standby `to`."""
-        return self._data.lend(self._service, [self._archived_path(path) for path in files], to)
+        return self._data.share_files(self._service, [self._archived_path(path) for path in files], to)

@@ -171,7 +171,7 @@ class Failover:
             found: tuple[Salvage, ...] = (salvaged,)
             if not salvaged.complete and members.archive:
                 with suppress(HaopError):
-                    members.data.take_back(name)  # it may have a damaged file of the same name
+                    members.data.unshare_files(name)  # it may have a damaged file of the same name
                 found = (salvaged, self._salvage_archive(standby, members.archive, name, highest))
         except BaseException:
             self._clean_up(name)

@@ -19,7 +19,7 @@ from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import guard_hold, intent
-from haop.system.progress import UNSEEN
+from haop.system.progress import NO_PROGRESS
 
 
 class StreamingGuardOperations:
@@ -65,7 +65,7 @@ class StreamingGuardOperations:
             if event == "fenced":
                 guard_hold.await_promotion_allowed(members.project)
 
-        done = Failover(members, None, policy, silent).run(UNSEEN, note_and_wait)
+        done = Failover(members, None, policy, silent).run(NO_PROGRESS, note_and_wait)
         with suppress(HaopError):  # the failover is complete; `reconcile` writes the record again
             unconfirmed_standbys.settle(members.project, done.node)
         return done

@@ -119,9 +119,9 @@ class Members(Nodes):
 
     def role_of_data(self, name: str) -> Role | None:
         """Like `role_on_disk`, for a node that is known not to be absent."""
-        if self.data.holds(name, _STANDBY_SIGNAL):
+        if self.data.has_file(name, _STANDBY_SIGNAL):
             return Role.STANDBY
-        if not self.data.holds(name, _VERSION):
+        if not self.data.has_file(name, _VERSION):
             return None
         with suppress(HaopError):  # unreadable data count as a primary's
             if self.promotions.was_not_promoted(name) and self.runtime.state(name).state is State.STOPPED:
@@ -138,7 +138,7 @@ class Members(Nodes):
         with self.connected(name) as connection:
             replication.restore_overrides(connection)
             replication.fill_histories(connection)
-        self.data.take_back(name)
+        self.data.unshare_files(name)
 
     def promote(self, connection: BoundedConnection, status: ClusterStatus, name: str, note: EventCallback) -> None:
         """Promote the standby of this connection, and create a slot for each other node. Every other primary is fenced.

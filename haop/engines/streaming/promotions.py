@@ -104,7 +104,7 @@ class Promotions:
         return record.node == node and not self._has_history(node, record.timeline)
 
     def _has_history(self, node: str, timeline: int) -> bool:
-        return self._data.holds(node, _WAL / f"{timeline:08X}.history")
+        return self._data.has_file(node, _WAL / f"{timeline:08X}.history")
 
     def _last_primary(self) -> str | None:
         try:

@@ -171,7 +171,7 @@ class Rebuild:
             yield
         except BaseException:
             self._runtime.stop(self._node)  # stop the unfinished clone, also on Ctrl-C
-            self._members.data.give_back(self._node)
+            self._members.data.cancel_rebuild(self._node)
             if self._runtime.state(self._node).fenced:
                 self._members.data.fence(self._node)
             elif start_again:

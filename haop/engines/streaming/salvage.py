@@ -66,7 +66,7 @@ def salvage_wal(
         result = replace(result, begin=at.received, end=end, reached=max(at.received, min(at.replayed, end)))
         if end > at.received:
             files = [*_histories(at.timeline, timeline), *layout.names(at.received, end)]
-            borrowed = data.lend(node, [_WAL / name for name in files], standby)
+            borrowed = data.share_files(node, [_WAL / name for name in files], standby)
             with replication.restoring_from(connection, borrowed):
                 result = _await_replay(connection, result, at.replayed, end, wal)
                 if (
@@ -152,7 +152,7 @@ def _timeline(data: Files, name: str, at: StandbyPosition, highest: int) -> int:
     """The timeline of a primary's data: from its WAL files if possible, because the control file lags."""
     timeline = _newest_timeline(data, name, at.timeline, highest)
     current = WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
-    if timeline > at.timeline or data.holds(name, _WAL / current.name(at.received.position // at.segment)):
+    if timeline > at.timeline or data.has_file(name, _WAL / current.name(at.received.position // at.segment)):
         return timeline
     return _newest_timeline(data, name, control.parse(data.read(name, control.PATH) or b"").timeline, highest)
 
@@ -162,7 +162,7 @@ def _newest_timeline(data: Files, name: str, timeline: int, highest: int) -> int
     newest = timeline
     while timeline < max(highest, newest + 1):
         timeline += 1
-        if data.holds(name, _WAL / f"{timeline:08X}.history"):
+        if data.has_file(name, _WAL / f"{timeline:08X}.history"):
             newest = timeline
     return newest
 
@@ -195,6 +195,6 @@ def _histories(standby: int, primary: int) -> list[str]:
 
 def _source(data: Files, node: str) -> Source:
     def pieces(name: str, offset: int) -> Generator[bytes, None, None]:
-        return data.pieces(node, _WAL / name, offset)
+        return data.read_chunks(node, _WAL / name, offset)
 
     return pieces

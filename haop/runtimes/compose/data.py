@@ -10,7 +10,7 @@ from haop.runtimes.compose.stack import Stack
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
-_LENT = "lent"  # suffix of a folder beside the data directory
+_SHARED_SUFFIX = "lent"  # suffix of a folder next to the data directory
 
 
 class ContainerData:
@@ -19,7 +19,7 @@ class ContainerData:
     def __init__(self, stack: Stack) -> None:
         self._stack = stack
         self._kept = stack.data.with_name(f"{stack.data.name}.{kept_wal.FOLDER}")
-        self._lent = stack.data.with_name(f"{stack.data.name}.{_LENT}")
+        self._shared = stack.data.with_name(f"{stack.data.name}.{_SHARED_SUFFIX}")
 
     @property
     def _containers(self) -> "Containers":
@@ -29,28 +29,28 @@ class ContainerData:
         self._ensure_access(name)
         return self._containers.files.read(name, self._stack.data / path)
 
-    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         self._ensure_access(name)
-        return self._containers.files.pieces(name, self._stack.data / path, offset)
+        return self._containers.files.read_chunks(name, self._stack.data / path, offset)
 
-    def holds(self, name: str, path: PurePosixPath) -> bool:
+    def has_file(self, name: str, path: PurePosixPath) -> bool:
         self._ensure_access(name)
         return self._containers.files.size(name, self._stack.data / path) is not None
 
     def _ensure_access(self, name: str) -> None:
         """Create the container if haop needs it: Docker gives access to files only through a container."""
         if not self._containers.files.host_volume(name, self._stack.data):
-            self._stack.making.ensure(name)
+            self._stack.creator.ensure(name)
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
-        """Copy the files to a folder beside the other node's data."""
-        self._containers.files.copy(name, [self._stack.data / file for file in files], to, self._lent)
-        return self._lent
+    def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
+        """Copy the files to a folder next to the other node's data."""
+        self._containers.files.copy(name, [self._stack.data / file for file in files], to, self._shared)
+        return self._shared
 
-    def take_back(self, to: str) -> None:
+    def unshare_files(self, to: str) -> None:
         """Remove them with a program in that node's container."""
-        if self._containers.inspect(to) and self._containers.files.size(to, self._lent) is not None:
-            self._containers.execute(to, "rm", "-rf", str(self._lent))
+        if self._containers.inspect(to) and self._containers.files.size(to, self._shared) is not None:
+            self._containers.execute(to, "rm", "-rf", str(self._shared))
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
         if not self._containers.inspect(name):
@@ -63,7 +63,7 @@ class ContainerData:
 
     def fence(self, name: str, *, damaged: bool = False) -> None:
         """Disable restarts, kill the container, write the fence marker, flush it: in this order, each verified."""
-        self._stack.making.ensure(name)
+        self._stack.creator.ensure(name)
         self._stack.fence.fence(name, damaged=damaged)
 
     def fence_dead(self, name: str) -> bool:
@@ -76,12 +76,12 @@ class ContainerData:
 
     def readmit(self, name: str, *, rebuild: bool = False) -> None:
         """Change the marker from "fenced" to "rejoin"; Docker may start the container again."""
-        self._stack.making.ensure(name)
+        self._stack.creator.ensure(name)
         self._stack.fence.open_for_rejoin(name, rebuild=rebuild)
 
     def reinstate(self, name: str) -> None:
         """Change the marker from "fenced" to "reinstate"; Docker may start the container again."""
-        self._stack.making.ensure(name)
+        self._stack.creator.ensure(name)
         self._stack.fence.open_for_reinstatement(name)
 
     def replace(self, name: str) -> None:
@@ -89,13 +89,13 @@ class ContainerData:
         self._stack.fence.open_for_restored(name)
 
     def replacing(self, name: str) -> bool:
-        return bool(self._containers.inspect(name)) and self._stack.fence.word(name) == fence_marker.RESTORED
+        return bool(self._containers.inspect(name)) and self._stack.fence.read_marker(name) == fence_marker.RESTORED
 
     def rejoining(self, name: str) -> bool:
-        return self._stack.runs(name) and fence_marker.is_on_its_way(self._stack.fence.word(name))
+        return self._stack.is_running(name) and fence_marker.is_rejoining(self._stack.fence.read_marker(name))
 
     def rebuilding(self, name: str) -> bool:
-        return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.word(name))
+        return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.read_marker(name))
 
-    def give_back(self, name: str) -> None:
-        self._stack.fence.give_back(name)
+    def cancel_rebuild(self, name: str) -> None:
+        self._stack.fence.cancel_rebuild(name)

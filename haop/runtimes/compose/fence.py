@@ -18,30 +18,30 @@ _LOG = logging.getLogger(__name__)
 
 
 class ContainerFence:
-    """The fence markers of a stack's nodes. Each is in the node's volume, beside the data directory."""
+    """The fence markers of a stack's nodes. Each is in the node's volume, next to the data directory."""
 
     def __init__(self, containers: "Containers", data: PurePosixPath, nodes: Sequence[str]) -> None:
         self._containers = containers
         self._data = data
         self._marker = data.with_name(f"{data.name}.fence")
-        self._room = data.with_name(f"{data.name}.fence.room")  # reserves disk space for the marker
+        self._spare_file = data.with_name(f"{data.name}.fence.room")  # reserves disk space for the marker
         self._replaced = data.with_name(f"{data.name}.replaced")
         self._nodes = nodes
         self._writing = threading.RLock()  # `fence` and `fence_dead` may run at the same time
 
-    def keeps_back(self, name: str) -> bool:
+    def blocks_primary(self, name: str) -> bool:
         """Whether the node's marker prevents it from being the primary."""
-        return self._has_marker(name) and fence_marker.keeps_back(self.word(name))
+        return self._has_marker(name) and fence_marker.blocks_primary(self.read_marker(name))
 
     def _has_marker(self, name: str) -> bool:
         return self._containers.files.size(name, self._marker) is not None
 
-    def word(self, name: str) -> str:
+    def read_marker(self, name: str) -> str:
         """The text of the marker; "" if there is none."""
         size = self._containers.files.size(name, self._marker)
         if size is None:  # the usual case, ten times as fast as reading
             return ""
-        if size > fence_marker.BYTES_AT_MOST:
+        if size > fence_marker.MAX_BYTES:
             return fence_marker.UNKNOWN
         return fence_marker.parse(
             (self._containers.files.read(name, self._marker) or b"").decode(errors="replace").strip()
@@ -65,19 +65,19 @@ class ContainerFence:
         A container that Docker starts later reads the marker. False: a process may be left, or haop cannot write to the
         volume directly.
         """
-        if not self._containers.are_shown(self._peers(name)) or not self._containers.has_lost_its_first_process(name):
+        if not self._containers.visible_to_kernel(self._peers(name)) or not self._containers.init_process_exited(name):
             return False
         if not self._containers.files.host_volume(name, self._marker):
             return False
         self._mark_fenced(name, damaged=False)
         return self._is_dead(name)  # Docker may have restarted it before the marker was there
 
-    def has_just_ended(self, name: str) -> bool:
+    def has_just_exited(self, name: str) -> bool:
         """Whether a node exited a moment ago, so that Docker does not answer requests about it yet."""
-        return self._containers.has_just_ended(name, self._peers(name))
+        return self._containers.has_just_exited(name, self._peers(name))
 
     def _is_dead(self, name: str) -> bool:
-        return self._containers.shown_dead(name, self._peers(name))
+        return self._containers.is_confirmed_dead(name, self._peers(name))
 
     def _peers(self, name: str) -> Sequence[str]:
         return [node for node in self._nodes if node != name]
@@ -91,7 +91,7 @@ class ContainerFence:
         return f"container {' and '.join(found)}" if found else None
 
     def _is_sealed(self, name: str) -> bool:
-        return fence_marker.requires_seal(self.word(name), lambda: self._is_running(name))
+        return fence_marker.requires_seal(self.read_marker(name), lambda: self._is_running(name))
 
     def _is_running(self, name: str) -> bool:
         found = self._containers.inspect(name)
@@ -113,44 +113,44 @@ class ContainerFence:
     def open_for_rejoin(self, name: str, *, rebuild: bool) -> None:
         """Allow a start, but only as a standby. Docker must not restart a rebuild: that would hide its failure."""
         self.enforce(name)
-        word = fence_marker.readmitted(name, self.word(name), rebuild=rebuild)
-        if fence_marker.is_rebuild(word):
+        marker = fence_marker.readmitted(name, self.read_marker(name), rebuild=rebuild)
+        if fence_marker.is_rebuild(marker):
             self._containers.set_restart(name, "no")
-        self._mark(name, word)
+        self._mark(name, marker)
 
     def open_for_reinstatement(self, name: str) -> None:
         """Allow a start in the former role."""
         self.enforce(name)
-        self._mark(name, fence_marker.reinstated(name, self.word(name)))
+        self._mark(name, fence_marker.reinstated(name, self.read_marker(name)))
 
     def open_for_restored(self, name: str) -> None:
         """Allow a start as the primary, on restored data."""
         self._mark(name, fence_marker.RESTORED)
 
-    def give_back(self, name: str) -> None:
+    def cancel_rebuild(self, name: str) -> None:
         """Restore the marker from before a rebuild, unless the clone has already replaced the data.
 
         A file cannot be removed from a stopped container. So a node without a marker, a standby, gets "rejoin".
         """
-        word = self.word(name)
-        if fence_marker.is_rebuild(word) and self._containers.files.size(name, self._replaced) is None:
-            self._mark(name, fence_marker.before_rebuild(word) or fence_marker.REJOIN)
+        marker = self.read_marker(name)
+        if fence_marker.is_rebuild(marker) and self._containers.files.size(name, self._replaced) is None:
+            self._mark(name, fence_marker.before_rebuild(marker) or fence_marker.REJOIN)
 
     def _kill(self, name: str) -> None:
         """Kill every container that uses the node's volume, including its own."""
-        self._containers.kill_users(name)
+        self._containers.kill_volume_users(name)
 
     def _mark_fenced(self, name: str, *, damaged: bool) -> None:
         with self._writing:
-            self._mark(name, fence_marker.fenced(self.word(name), damaged=damaged))
+            self._mark(name, fence_marker.fenced(self.read_marker(name), damaged=damaged))
 
-    def _mark(self, name: str, word: str) -> None:
+    def _mark(self, name: str, marker: str) -> None:
         """Write the marker, flush it and verify it. If haop cannot flush it, `sync` in another container does."""
         with self._writing:
-            flushed = self._containers.files.write(name, self._marker, f"{word}\n", self._room)
+            flushed = self._containers.files.write(name, self._marker, f"{marker}\n", self._spare_file)
         if not flushed:
             self._flush(self._peers(name))
-        if self.word(name) != word:
+        if self.read_marker(name) != marker:
             hint = "do not promote another node; check the volume"
             raise HaopError(f"cannot write the fence marker of {name}", hint=hint)
 

@@ -30,7 +30,7 @@ def exit_reason(state: Mapping[str, Any]) -> str | None:
     return f"exit code {state['ExitCode']}" + (f": {state['Error']}" if state["Error"] else "")
 
 
-def ending(name: str, container: Mapping[str, Any]) -> LastExit | None:
+def unexpected_exit(name: str, container: Mapping[str, Any]) -> LastExit | None:
     """An unexpected exit of a container; None if there was none."""
     state = container["State"]
     if state["FinishedAt"].startswith(_ZERO_TIME):
@@ -43,13 +43,13 @@ def ending(name: str, container: Mapping[str, Any]) -> LastExit | None:
         reason = f"unexpected exit; restarted {container['RestartCount']} times"
     else:
         return None
-    return LastExit(moment(state["FinishedAt"]), name, reason)
+    return LastExit(parse_time(state["FinishedAt"]), name, reason)
 
 
-def moment(text: str) -> datetime:
+def parse_time(text: str) -> datetime:
     """Parse a time of Docker's API: RFC 3339 with nanoseconds, which Python cannot parse.
 
-    >>> moment("2026-11-24T16:13:33.123456789Z")
+    >>> parse_time("2026-11-24T16:13:33.123456789Z")
     datetime.datetime(2026, 11, 24, 16, 13, 33, 123000, tzinfo=datetime.timezone.utc)
     """
     whole, _, rest = text.rstrip("Z").partition(".")

@@ -37,8 +37,8 @@ _WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that ship that
 
 def published(spec: ClusterSpec) -> dict[str, int]:
     """The published port of every service that has one."""
-    beside = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
-    return {node.name: node.port for node in spec.nodes} | beside
+    sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
+    return {node.name: node.port for node in spec.nodes} | sidecars
 
 
 def check(project: Project, containers: "Containers", identity: str, settings: str) -> None:
@@ -97,7 +97,7 @@ def check_data(
         found = containers.inspect(node.name)
         if not found or found["State"]["Running"]:
             continue
-        place_data(spec, containers, node.name, data, step)
+        relocate_data(spec, containers, node.name, data, step)
         ours = (containers.files.read(node.name, cluster / "system_identifier") or b"").decode(errors="replace").strip()
         control = containers.files.read(node.name, data / "global" / "pg_control") or b""
         system = int.from_bytes(control[:8], sys.byteorder) if len(control) >= 8 else 0
@@ -159,7 +159,7 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
     """
     path = PurePosixPath("/tmp/postgresql.conf")  # noqa: S108 - in a temporary container
     argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
-    if problem := containers.try_out(image, argv, path, settings):
+    if problem := containers.failure_output(image, argv, path, settings):
         reason = startup_errors(problem).replace(str(path), "stack/postgresql.conf")
         hint = "correct [postgres.parameters] in haop.toml"
         raise Refused(f"PostgreSQL rejects its settings: {reason}", hint=hint)
@@ -207,9 +207,9 @@ def check_base(spec: ClusterSpec, containers: "Containers") -> None:
         )
 
 
-def obstacle(printed: str) -> str | None:
+def obstacle(output: str) -> str | None:
     """Why Patroni cannot run in a Debian or Ubuntu image, given the output of `_BASE`; None if it can."""
-    found = dict(line.partition("=")[::2] for line in printed.splitlines())
+    found = dict(line.partition("=")[::2] for line in output.splitlines())
     if python := re.fullmatch(r"Python (\d+)\.(\d+).*", found["python"]):
         if (int(python[1]), int(python[2])) < _PYTHON:
             return f"that needs Python 3.11 or newer, and it has {python[0]}"
@@ -237,7 +237,7 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
             )
 
 
-def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
+def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
     """Refuse data of another major version in a stopped node's volume; move those of this version to `data`.
 
     They are in another version's folder if the cluster was created while `postgres` did not match the image.
@@ -245,20 +245,20 @@ def place_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pur
     Raises:
         Refused: names the volume.
     """
-    if not (place := find_data(spec, containers, name, data)):
+    if not (location := find_data(spec, containers, name, data)):
         return
-    if _check_data(spec, containers, name, place) and place != data:
-        from haop.docker.helpers import run_apart  # noqa: PLC0415 - imports Docker's library, which is slow
+    if _check_data(spec, containers, name, location) and location != data:
+        from haop.docker.helpers import run_isolated  # noqa: PLC0415 - imports Docker's library, which is slow
 
-        with step(f"move the data of {name} from {place} to {data}, in the same volume") as say:
-            for _ in run_apart(
+        with step(f"move the data of {name} from {location} to {data}, in the same volume") as report:
+            for _ in run_isolated(
                 containers,
                 node_image(spec),
                 ("sh", "-euc", _MOVE),
-                say,
+                report,
                 folders={},
                 volumes_from=name,
-                environment={"FROM": str(place), "TO": str(data)},
+                environment={"FROM": str(location), "TO": str(data)},
                 capabilities=("DAC_OVERRIDE", "FOWNER"),
             ):
                 pass
@@ -281,5 +281,7 @@ def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pure
     """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
     mount = PurePosixPath(layout(spec.postgres).mount)
     layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)
-    places = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
-    return next((place for place in places if containers.files.size(name, place / "PG_VERSION") is not None), None)
+    locations = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
+    return next(
+        (location for location in locations if containers.files.size(name, location / "PG_VERSION") is not None), None
+    )

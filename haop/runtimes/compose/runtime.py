@@ -27,9 +27,8 @@ from haop.runtimes import fence_marker
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose import preflight, scripts
-from haop.runtimes.compose import stack as secret_files
 from haop.runtimes.compose.data import ContainerData
-from haop.runtimes.compose.stack import CLUSTER, Stack, is_node
+from haop.runtimes.compose.stack import CLUSTER, Stack, is_node, write_secrets
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
@@ -38,7 +37,7 @@ _GRACE_SECONDS = 10  # Docker's default
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
 # Ctrl-C goes to psql; the shell keeps running and removes the file.
-_SCRIPT = r"""
+_PSQL_SCRIPT = r"""
 umask 077
 PGPASSFILE=$(mktemp /dev/shm/psql.XXXXXX) || exit 1
 export PGPASSFILE
@@ -53,8 +52,8 @@ trap 'exit 1' TERM HUP
 psql "$@"
 """
 
-_ATTRIBUTE = "security.selinux"
-_SHARED = b"system_u:object_r:container_file_t:s0\0"
+_SELINUX_ATTRIBUTE = "security.selinux"
+_SELINUX_LABEL = b"system_u:object_r:container_file_t:s0\0"
 
 
 class ContainerNetworks:
@@ -142,8 +141,8 @@ class ComposeRuntime(Runtime):
             "POSTGRES_USER": "postgres",
             "POSTGRES_PASSWORD_FILE": f"{_SECRETS}/superuser_password",
         }
-        places = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
-        return rendering.compose(self._spec, services(), places, environment)
+        endpoints = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
+        return rendering.compose(self._spec, services(), endpoints, environment)
 
     def check(self, settings: str) -> None:
         """Refuse an unusable Docker, and names, volumes or ports that are in use."""
@@ -159,18 +158,18 @@ class ComposeRuntime(Runtime):
     def provide(self, services: Mapping[str, Service]) -> None:
         """Write the files below `.haop/secrets` that compose.yaml mounts, and label haop's mounts for SELinux."""
         state = self.stack.project.state
-        secret_files.write(state / "secrets", services)
+        write_secrets(state / "secrets", services)
         mounted = [path for service in services.values() for path in service.folders if path.startswith(_IN_STATE)]
         folders = [state / path.removeprefix(_IN_STATE) for path in mounted]
         for folder in (folder for folder in folders if not folder.exists()):
             folder.mkdir()
             folder.chmod(0o755)  # whatever the umask is: the container's user is not a user of this machine
-        share((self.stack.project.stack, state / "secrets", *folders))
+        _label_for_containers((self.stack.project.stack, state / "secrets", *folders))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers; running containers are not changed."""
         self.provide(services)
-        return self.stack.making.all(services, self._networks.names, step)
+        return self.stack.creator.all(services, self._networks.names, step)
 
     def address(self, name: str) -> str | None:
         found = self.stack.containers.inspect(name)
@@ -180,15 +179,15 @@ class ComposeRuntime(Runtime):
     def run_script(self, service: Service, *arguments: str) -> str:
         return scripts.run_script(self.stack.containers, service, *arguments)
 
-    def run_apart(
-        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    def run_isolated(
+        self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Runs in a temporary container, with the node's volumes and secrets."""
-        return scripts.run_apart(
+        return scripts.run_isolated(
             self.stack.containers,
             service,
             arguments,
-            say,
+            report,
             data=self.stack.data,
             node=node,
             folders={str(self.stack.project.stack): "/etc/haop"},
@@ -199,7 +198,12 @@ class ComposeRuntime(Runtime):
         for name in names:
             found = self.stack.containers.inspect(name)
             state = found["State"] if found else {}
-            if found and state["Running"] and not state["Restarting"] and self.stack.making.newer(name, found):
+            if (
+                found
+                and state["Running"]
+                and not state["Restarting"]
+                and self.stack.creator.has_newer_secrets(name, found)
+            ):
                 self.stack.containers.execute(name, "sh", "/etc/haop/node.sh", "secrets", user="root")
 
     def orphans(self) -> Sequence[str]:
@@ -217,17 +221,18 @@ class ComposeRuntime(Runtime):
 
     def state(self, name: str) -> ServiceState:
         """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
-        if is_node(self._spec, name) and self.stack.fence.has_just_ended(name):
-            return self._ended(name, ServiceState(State.STOPPED, remark=ENDED))
+        if is_node(self._spec, name) and self.stack.fence.has_just_exited(name):
+            return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
             return ServiceState(State.STOPPED if has_volume else State.ABSENT)
         state, image = found["State"], self._image(found)
         origin, lost = _origin(found)
-        word = self.stack.fence.word(name) if is_node(self._spec, name) else ""
-        intruder = self.stack.fence.intruder(name) if word else None
-        fenced = bool(word) and fence_marker.keeps_back(word)  # also while its script runs and searches for a primary
+        marker = self.stack.fence.read_marker(name) if is_node(self._spec, name) else ""
+        intruder = self.stack.fence.intruder(name) if marker else None
+        # Also while its script runs and searches for a primary.
+        fenced = bool(marker) and fence_marker.blocks_primary(marker)
         if state["Paused"]:
             return ServiceState(State.PAUSED, fenced, image=image, origin=origin, files_missing=lost, intruder=intruder)
         if state["Running"] and not state["Restarting"]:
@@ -241,35 +246,35 @@ class ComposeRuntime(Runtime):
                 lost,
                 intruder,
                 problem=problem,
-                needs_rebuild=word == fence_marker.STRANDED,  # Docker keeps restarting it
+                needs_rebuild=marker == fence_marker.STRANDED,  # Docker keeps restarting it
             )
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if not is_node(self._spec, name):
             return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
         reason = container_logs.exit_reason(state)
-        return self._ended(
+        return self._stopped_state(
             name, ServiceState(State.STOPPED, remark=reason, image=image, intruder=intruder, problem=problem)
         )
 
-    def _ended(self, name: str, known: ServiceState) -> ServiceState:
+    def _stopped_state(self, name: str, known: ServiceState) -> ServiceState:
         """The state of a node that is not running, completed from its volume."""
         data = preflight.find_data(self._spec, self.stack.containers, name, self.stack.data)
-        fenced = self.stack.fence.keeps_back(name)
+        fenced = self.stack.fence.blocks_primary(name)
         return replace(
             known,
             state=State.STOPPED if data else State.ABSENT,
             fenced=fenced,
-            needs_rebuild=fenced and fence_marker.needs_rebuild(self.stack.fence.word(name)),
+            needs_rebuild=fenced and fence_marker.needs_rebuild(self.stack.fence.read_marker(name)),
         )
 
     def start(self, service: Service) -> None:
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
         self.provide({service.name: service})
-        self.stack.making.ensure(service.name)
+        self.stack.creator.ensure(service.name)
         if service.is_guest and not self.stack.containers.inspect(service.name):
             return  # a finding says how to create it
-        word = self.stack.fence.word(service.name) if is_node(self._spec, service.name) else ""
-        if word != fence_marker.FENCED and not fence_marker.is_rebuild(word):
+        marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
+        if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         self.stack.containers.start(service.name)
 
@@ -280,7 +285,7 @@ class ComposeRuntime(Runtime):
             self.resume(name)
             if not is_node(self._spec, name):  # a sidecar that ignores the signal; nothing is lost
                 seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
-            self.stack.containers.stop(name, seconds, insist=is_node(self._spec, name))
+            self.stack.containers.stop(name, seconds, repeat_signal=is_node(self._spec, name))
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""
@@ -327,29 +332,37 @@ class ComposeRuntime(Runtime):
         """Detects `docker pause`."""
         return self.stack.containers.is_frozen(name)
 
-    def endings(self) -> Sequence[LastExit]:
+    def unexpected_exits(self) -> Sequence[LastExit]:
         """From the containers' last exits; Docker's events are deleted after minutes."""
         found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]
-        return [ending for name, container in found if container and (ending := container_logs.ending(name, container))]
+        return [
+            last for name, container in found if container and (last := container_logs.unexpected_exit(name, container))
+        ]
 
-    def psql_within(self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool) -> tuple[str, ...]:
+    def psql_in_container(
+        self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
+    ) -> tuple[str, ...]:
         """Through `docker exec`; the script uses the passwords in the container."""
         if self.state(name).state is not State.RUNNING:
             raise HaopError(f"{name} is not running", hint="haop status")
-        return argv(
+        return _psql_argv(
             self.stack.containers.id(name), _SECRETS, self._spec, arguments, superuser=superuser, terminal=terminal
         )
 
-    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+    def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove containers and networks; with `volumes`, the volumes."""
         self.stack.containers.check_all()
         if not volumes:
             existing = [node.name for node in self._spec.nodes if self.stack.containers.inspect(node.name)]
-            self.stack.making.require_nothing_outside(existing)
+            self.stack.creator.require_nothing_outside(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
-        tell = say if not volumes else lambda line: say(line) if "Volume" in line and "Removing" not in line else None
-        self.stack.compose.run("down", *(["--volumes"] if volumes else []), say=tell)
+        on_line = (
+            report
+            if not volumes
+            else lambda line: report(line) if "Volume" in line and "Removing" not in line else None
+        )
+        self.stack.compose.run("down", *(["--volumes"] if volumes else []), report=on_line)
         if volumes and self._spec.guests:
             for name in self._spec.guests:
                 self.stack.containers.remove(name)  # without the network it could never start again
@@ -379,7 +392,7 @@ def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
     return str(secrets[0].parents[3]) if secrets else None, not all(path.exists() for path in secrets)
 
 
-def argv(
+def _psql_argv(
     container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
     """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate names."""
@@ -407,13 +420,13 @@ def argv(
         container,
         "sh",
         "-c",
-        _SCRIPT,
+        _PSQL_SCRIPT,
         "psql",
         *arguments,
     )
 
 
-def share(folders: Iterable[Path]) -> None:
+def _label_for_containers(folders: Iterable[Path]) -> None:
     """Set the SELinux label that lets all containers read these folders; new files inherit it. No link is followed.
 
     A file without a label, or on a file system that has one label for all (NFS), is left as it is.
@@ -429,5 +442,5 @@ def share(folders: Iterable[Path]) -> None:
         for parent, _, files in os.walk(folder):
             for path in (Path(parent), *(Path(parent, name) for name in files)):
                 with suppress(OSError):
-                    if b":container_file_t:" not in os.getxattr(path, _ATTRIBUTE, follow_symlinks=False):
-                        os.setxattr(path, _ATTRIBUTE, _SHARED, follow_symlinks=False)
+                    if b":container_file_t:" not in os.getxattr(path, _SELINUX_ATTRIBUTE, follow_symlinks=False):
+                        os.setxattr(path, _SELINUX_ATTRIBUTE, _SELINUX_LABEL, follow_symlinks=False)

@@ -13,55 +13,55 @@ from haop.runtimes.base import RESTORED
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
-_APART = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary container
+_TEMPORARY_DATA = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary container
 # Runs a script, and keeps its process group ID in a file while it runs.
-_MARKED = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
+_WITH_PID_FILE = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
 
 
 def run_script(containers: "Containers", service: Service, *arguments: str) -> str:
     """Run the script in the service's container. `docker exec` outlives its client, so haop kills it on an error."""
-    mark, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
+    pid_file, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
     try:
         script = f"/etc/haop/{service.script}"
-        return containers.execute(service.name, "sh", "-c", _MARKED, mark, script, *arguments, user=user)
+        return containers.execute(service.name, "sh", "-c", _WITH_PID_FILE, pid_file, script, *arguments, user=user)
     except BaseException:
         with suppress(HaopError):
-            containers.execute(service.name, "sh", "-c", 'kill -- "-$(cat "$0")" && rm "$0"', mark, user=user)
+            containers.execute(service.name, "sh", "-c", 'kill -- "-$(cat "$0")" && rm "$0"', pid_file, user=user)
         raise
 
 
-def run_apart(
+def run_isolated(
     containers: "Containers",
     service: Service,
     arguments: Sequence[str],
-    say: Callable[[str], None],
+    report: Callable[[str], None],
     *,
     data: PurePosixPath,
     node: str | None,
     folders: Mapping[str, str],
 ) -> Generator[bytes, None, None]:
-    """Implements `Runtime.run_apart` with a temporary container, which is removed when the generator is closed.
+    """Implements `Runtime.run_isolated` with a temporary container, which is removed when the generator is closed.
 
     Args:
         containers: the stack's containers.
         service: the service whose script runs.
         arguments: the script's arguments.
-        say: receives each line of stderr.
+        report: receives each line of stderr.
         data: the data directory of a node.
         node: put `HAOP_PLACE` next to this node's data directory.
         folders: the mounts with the script and the passwords, from source to target.
     """
-    from haop.docker.helpers import run_apart  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     assert service.image
     assert service.volume
-    place = data.with_name(f"{data.name}.{RESTORED}") if node else _APART
-    more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # the node's
-    return run_apart(
+    target = data.with_name(f"{data.name}.{RESTORED}") if node else _TEMPORARY_DATA
+    more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # the node's
+    return run_isolated(
         containers,
         service.image,
         ("sh", f"/etc/haop/{service.script}", *arguments),
-        say,
+        report,
         environment={**service.environment, **more},
         volumes_from=node,
         folders={**folders, service.volume.target: service.volume.target},

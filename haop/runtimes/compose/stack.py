@@ -31,7 +31,7 @@ def is_node(spec: ClusterSpec, name: str) -> bool:
     return name not in features.sidecar_names() or any(node.name == name for node in spec.nodes)
 
 
-class ContainerMaking:
+class ContainerCreator:
     """Creates a project's containers with `docker compose`."""
 
     def __init__(
@@ -62,19 +62,22 @@ class ContainerMaking:
         running = [
             name
             for name, found in existing.items()
-            if found["State"]["Running"] and (name in outdated or (name in read_once and self.newer(name, found)))
+            if found["State"]["Running"]
+            and (name in outdated or (name in read_once and self.has_newer_secrets(name, found)))
         ]
         if images := self._missing_images() if running else ():
-            with step(f"pull {', '.join(images)}") as say:  # before any container is stopped
-                self._run("pull", *(name for name in services if self._image(name) in images), say=say)
+            with step(f"pull {', '.join(images)}") as report:  # before any container is stopped
+                self._run("pull", *(name for name in services if self._image(name) in images), report=report)
         stale = outdated if self._containers.have_networks(*networks) else existing
         if due := [n for n in services if n not in existing or (n in stale and not existing[n]["State"]["Running"])]:
             self.require_nothing_outside([name for name in due if name in existing])
             images = self._missing_images()
             pull = f"pull {', '.join(images)}; " if images else ""
-            with step(f"{pull}create containers") as say:
-                self._build([each for each in services.values() if each.image in {services[n].image for n in due}], say)
-                self._up(*due, say=say)
+            with step(f"{pull}create containers") as report:
+                self._build(
+                    [each for each in services.values() if each.image in {services[n].image for n in due}], report
+                )
+                self._up(*due, report=report)
         preflight.check_image(self._spec, self._containers)  # it may have been pulled only now
         preflight.check_data(self._spec, self._containers, self._data, self._cluster, step)
         return running
@@ -102,23 +105,23 @@ class ContainerMaking:
     def ensure(self, name: str) -> None:
         """Create the container if it is missing."""
         if self._containers.inspect(name) is None and name not in self._spec.guests:
-            self._up(name, say=_ignore_progress)
+            self._up(name, report=_ignore_progress)
 
-    def newer(self, name: str, found: Mapping[str, Any]) -> bool:
+    def has_newer_secrets(self, name: str, found: Mapping[str, Any]) -> bool:
         """Whether a service's secrets have changed since its container started."""
-        changed = changed_at(self._project.state / "secrets" / name)
-        return changed is not None and changed > logs.moment(found["State"]["StartedAt"])
+        changed = _secrets_changed_at(self._project.state / "secrets" / name)
+        return changed is not None and changed > logs.parse_time(found["State"]["StartedAt"])
 
-    def _up(self, *names: str, say: "Callable[[str], None]") -> None:
-        self._run("up", "--no-start", "--no-deps", *names, say=say)
+    def _up(self, *names: str, report: "Callable[[str], None]") -> None:
+        self._run("up", "--no-start", "--no-deps", *names, report=report)
 
-    def _build(self, services: Sequence[Service], say: "Callable[[str], None]") -> None:
+    def _build(self, services: Sequence[Service], report: "Callable[[str], None]") -> None:
         with self._explained():
-            self._compose.build(services, self._containers.has_image, say)
+            self._compose.build(services, self._containers.has_image, report)
 
-    def _run(self, *arguments: str, say: "Callable[[str], None]") -> None:
+    def _run(self, *arguments: str, report: "Callable[[str], None]") -> None:
         with self._explained():
-            self._compose.run(*arguments, say=say)
+            self._compose.run(*arguments, report=report)
 
     @contextmanager
     def _explained(self) -> Iterator[None]:
@@ -158,8 +161,8 @@ class Stack:
         return Containers(self.spec.name, self.identity, self.spec.adopted, guests=self.spec.guests)
 
     @cached_property
-    def making(self) -> ContainerMaking:
-        return ContainerMaking(self.project, self.containers, self.compose, self.data, CLUSTER)
+    def creator(self) -> ContainerCreator:
+        return ContainerCreator(self.project, self.containers, self.compose, self.data, CLUSTER)
 
     @cached_property
     def fence(self) -> ContainerFence:
@@ -169,14 +172,14 @@ class Stack:
     def compose(self) -> Compose:
         return Compose(self.project.stack / "compose.yaml", self.project.root / ENV)
 
-    def runs(self, name: str) -> bool:
+    def is_running(self, name: str) -> bool:
         """Whether the container is running, not paused and not waiting for a restart."""
         found = self.containers.inspect(name)
         state = found["State"] if found else {"Running": False}
         return bool(state["Running"] and not state["Restarting"] and not state["Paused"])
 
 
-def changed_at(folder: Path) -> datetime | None:
+def _secrets_changed_at(folder: Path) -> datetime | None:
     """The time of the last change of a service's secrets; None if it has none.
 
     The CA certificate does not count: a new one has the same key, so the old one stays valid.
@@ -185,7 +188,7 @@ def changed_at(folder: Path) -> datetime | None:
     return datetime.fromtimestamp(max(times), UTC) if times else None
 
 
-def write(folder: Path, services: Mapping[str, Service]) -> None:
+def write_secrets(folder: Path, services: Mapping[str, Service]) -> None:
     """Write one folder per service and one file per secret; unchanged files are not written.
 
     Only the owner can enter the folder. All users in the container can read the mounted files, because an application's

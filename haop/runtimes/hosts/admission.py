@@ -30,23 +30,23 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
         guests: networks of this machine's containers, allowed until its next `haop up`.
 
     Raises:
-        HostSilent: no host answers.
+        HostUnreachable: no host answers.
     """
-    lists, own, seen = list[Admitted](), {*guests}, dict[str, set[str]]()
+    lists, own, sources = list[Admitted](), {*guests}, dict[str, set[str]]()
 
-    def ask(stack: HostStack) -> None:
+    def collect(stack: HostStack) -> None:
         _ = stack.containers.client  # fails early, so that an unreachable host is not queried again
         lists.extend(map(stack.admitted, _created(project, stack)))
-        operator, seen[f"{admission.HOST_PREFIX}{stack.host.address}"] = stack.sources
+        operator, sources[f"{admission.HOST_PREFIX}{stack.host.address}"] = stack.sources
         own.update(operator)
 
-    on_each(stacks, ask)
-    return admission.merged(lists, {**seen, _operator(project): own}, project.spec.hosts, _mark(project))
+    on_each(stacks, collect)
+    return admission.merged(lists, {**sources, _operator(project): own}, project.spec.hosts, _mark(project))
 
 
 def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
     """Write the result of `wanted` to the nodes on reachable hosts, and reload the running nodes."""
-    places, admitted = project.spec.hosts, admission.without_revoked(wanted(project, stacks, guests), _mark(project))
+    hosts, admitted = project.spec.hosts, admission.without_revoked(wanted(project, stacks, guests), _mark(project))
 
     def write(stack: HostStack) -> None:
         for node in _created(project, stack):
@@ -54,11 +54,11 @@ def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence
                 continue
             if (before := stack.admitted(node)) != admitted:
                 stack.containers.files.put(node, FILES, packed({admission.FILE: admission.serialise(admitted)}, 0))
-            lines = admission.hba_lines(admitted, places)
-            if lines != admission.hba_lines(before, places) or not all(line.encode() in settings for line in lines):
-                stack.amend(node, PATRONI, lambda text: admission.apply_to_patroni_config(text, admitted, places))
+            lines = admission.hba_lines(admitted, hosts)
+            if lines != admission.hba_lines(before, hosts) or not all(line.encode() in settings for line in lines):
+                stack.amend(node, PATRONI, lambda text: admission.apply_to_patroni_config(text, admitted, hosts))
                 # Only for new lines: `haop up` reloads later, once the servers have the passwords of these files.
-                if not {*lines} <= {*admission.hba_lines(before, places)}:
+                if not {*lines} <= {*admission.hba_lines(before, hosts)}:
                     _reload(project, stack, node, lines)
 
     on_each(stacks, write)
@@ -70,8 +70,8 @@ def _mark(project: Project) -> str:
 
 def _operator(project: Project) -> str:
     """The key of this folder on this machine: two machines may have one name."""
-    place = f"{platform.node()}:{project.root}:{project.root.stat().st_ino}"
-    return f"operator {hashlib.sha256(place.encode()).hexdigest()[:12]}"
+    identity = f"{platform.node()}:{project.root}:{project.root.stat().st_ino}"
+    return f"operator {hashlib.sha256(identity.encode()).hexdigest()[:12]}"
 
 
 def _created(project: Project, stack: HostStack) -> list[str]:

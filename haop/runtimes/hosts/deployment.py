@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import NamedTuple
 
-from haop.errors import HostSilent
+from haop.errors import HostUnreachable
 from haop.model.config.hosts import WATCHER, HostSpec
 from haop.project import Project
 from haop.runtimes.hosts import faults
@@ -56,7 +56,7 @@ def write(project: Project, deployment: Deployment) -> None:
         state_file.replace(project.state / _FILE, deployment.to_json())
 
 
-class Stray(NamedTuple):
+class Orphan(NamedTuple):
     """An orphaned service and its host."""
 
     stack: HostStack
@@ -69,7 +69,7 @@ class Stray(NamedTuple):
         return bool(found and found["State"]["Running"])
 
 
-class Strays:
+class OrphanFinder:
     """Finds the orphans of one cluster, on current and former hosts."""
 
     def __init__(self, project: Project, identity: str, stacks: Mapping[str, HostStack]) -> None:
@@ -78,12 +78,12 @@ class Strays:
         self._stacks = stacks
         self._former: dict[HostSpec, HostStack] = {}
 
-    def find(self) -> Sequence[Stray]:
+    def find(self) -> Sequence[Orphan]:
         """The orphans on the reachable hosts."""
-        found: list[Stray] = []
+        found: list[Orphan] = []
         on_each(self._stacks, lambda stack: found.extend(self._on(stack)))
         for stack in self._other_machines():
-            with suppress(HostSilent):
+            with suppress(HostUnreachable):
                 found += self._on(stack)
         return found
 
@@ -99,10 +99,10 @@ class Strays:
         ]
         write(self._project, known.without(gone).with_hosts(stack.host for stack in self._stacks.values()))
 
-    def forget_silent_hosts(self) -> None:
+    def forget_unreachable_hosts(self) -> None:
         """Drop the former hosts that do not answer: each costs every `haop up` a timeout."""
-        silent = [stack.host for stack in self._former_stacks() if _volumes(stack) is None]
-        write(self._project, read(self._project).without(silent))
+        unreachable = [stack.host for stack in self._former_stacks() if _volumes(stack) is None]
+        write(self._project, read(self._project).without(unreachable))
 
     def _was_moved(self, former: HostSpec, known: Deployment) -> bool:
         """Whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
@@ -137,21 +137,25 @@ class Strays:
         )
         return any(_volumes(stack) is None for stack in similar)
 
-    def _on(self, stack: HostStack) -> Sequence[Stray]:
+    def _on(self, stack: HostStack) -> Sequence[Orphan]:
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         spec = self._project.spec
         hosts = {*self._stacks, *(host.name for host in read(self._project).hosts)}
-        beside = {name: wanted for host in hosts for name, wanted in spec.hosts.on(host).items()}
-        beside |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
-        wanted = {*(node.name for node in spec.nodes), *spec.sidecars, *(name for name in beside if beside[name])}
+        host_services = {name: wanted for host in hosts for name, wanted in spec.hosts.on(host).items()}
+        host_services |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
+        wanted = {
+            *(node.name for node in spec.nodes),
+            *spec.sidecars,
+            *(name for name in host_services if host_services[name]),
+        }
         here = {name for name in wanted if self._stacks.get(spec.host_of(name)) is stack}
         present = {name.removesuffix("-files") for name in orphans.find(stack.containers, spec.name)}
         return [
-            Stray(
+            Orphan(
                 stack,
                 name,
-                has_data=name not in beside and (name not in spec.sidecars or spec.sidecars[name].keeps_data),
+                has_data=name not in host_services and (name not in spec.sidecars or spec.sidecars[name].keeps_data),
             )
             for name in sorted(present - here - {faults.FAULT})
         ]
@@ -163,5 +167,5 @@ def _volumes(stack: HostStack) -> frozenset[tuple[str, str]] | None:
 
     try:
         return orphans.volumes(stack.containers)
-    except HostSilent:
+    except HostUnreachable:
         return None

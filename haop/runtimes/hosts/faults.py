@@ -10,7 +10,7 @@ from haop.runtimes.hosts.stack import HostStack, on_each
 
 FAULT = "drill"  # the name of the helper among the services of its host
 SECONDS = 60  # until the host clears the fault without haop: longer than any election
-EVERYBODY = ("0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1")
+_ALL_ADDRESSES = ("0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1")
 _PROGRAM = ("/opt/patroni/bin/python", "/opt/haop/fault.py")
 
 
@@ -21,7 +21,7 @@ def obstacle(stack: HostStack) -> str | None:
     return None
 
 
-def begin(
+def inject(
     stack: HostStack, node: str, *, cut: Sequence[str] = (), sends: bool = False, kill: Sequence[str] | None = ()
 ) -> None:
     """Inject a fault on a host.
@@ -43,7 +43,7 @@ def begin(
         raise Refused(reason)
     if not (found := stack.containers.inspect(node)):
         raise HaopError(f"{node} has no container", hint="haop up")
-    order = {
+    request = {
         "seconds": SECONDS,
         "ssh": ssh.ssh_port(stack.host),
         "cut": cut,
@@ -56,20 +56,20 @@ def begin(
         stack.containers,
         FAULT,
         found["Config"]["Image"],
-        (*_PROGRAM, json.dumps(order)),
+        (*_PROGRAM, json.dumps(request)),
         socket=stack.host.socket,
         capabilities=("NET_ADMIN",),
     )
 
 
-def end(stack: HostStack) -> None:
+def clear(stack: HostStack) -> None:
     """Clear the partition, and start the killed services."""
     from haop.docker import helpers  # noqa: PLC0415 - see above
 
-    helpers.end(stack.containers, FAULT)
+    helpers.stop(stack.containers, FAULT)
 
 
-def in_force(stack: HostStack) -> bool:
+def is_active(stack: HostStack) -> bool:
     """Whether a drill's fault is active on the host."""
     found = stack.containers.inspect(FAULT)
     return bool(found and found["State"]["Running"])
@@ -91,27 +91,27 @@ class HostFaults:
 
     def power_off(self, name: str) -> None:
         """Partition the service's host, and kill the cluster's containers there."""
-        begin(self._stack(name), name, cut=EVERYBODY, kill=None)
+        inject(self._stack(name), name, cut=_ALL_ADDRESSES, kill=None)
 
     def drop_inbound(self, name: str) -> None:
-        begin(self._stack(name), name, cut=self._peers(name), sends=True)
+        inject(self._stack(name), name, cut=self._peers(name), sends=True)
 
     def interrupt(self, names: Sequence[str]) -> None:
         """On each host, a helper with the image of one of its nodes restarts the services."""
         for stack in self._stacks.values():
             if here := [name for name in names if self._stack(name) is stack]:
-                begin(stack, self._nodes_of(stack)[0], kill=here)
+                inject(stack, self._nodes_of(stack)[0], kill=here)
 
     def clear_faults(self) -> None:
         """Clear every fault on the reachable hosts; on the others it expires."""
-        on_each(self._stacks, end)
+        on_each(self._stacks, clear)
 
     def cut(self, name: str, *, clients: bool = True) -> None:
         """Partition the service's host from all addresses or, without `clients`, only from the other hosts."""
-        begin(self._stack(name), name, cut=EVERYBODY if clients else self._peers(name))
+        inject(self._stack(name), name, cut=_ALL_ADDRESSES if clients else self._peers(name))
 
     def reconnect(self, name: str) -> None:
-        end(self._stack(name))
+        clear(self._stack(name))
 
     def _peers(self, name: str) -> Sequence[str]:
         """The addresses of the other hosts."""

@@ -25,12 +25,12 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
     Raises:
         Refused: the folder cannot be read.
     """
-    spec, created, filled = project.spec, set[str](), set[str]()
+    spec, created, with_data = project.spec, set[str](), set[str]()
 
-    def look(stack: HostStack) -> None:
+    def classify(stack: HostStack) -> None:
         for node in (node.name for node in spec.nodes if node.host == stack.host.name):
             if stack.containers.inspect(node):
-                (filled if _has_data(project, stack.containers, node) else created).add(node)
+                (with_data if _has_data(project, stack.containers, node) else created).add(node)
 
     def write(stack: HostStack) -> None:
         for node in (name for name in created if spec.host_of(name) == stack.host.name):
@@ -40,8 +40,8 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
             if failed:
                 stack.containers.files.put(node, FAILURE.parent, packed({FAILURE.name: ""}, _POSTGRES, 0o600))
 
-    on_each(stacks, look)
-    if not filled:
+    on_each(stacks, classify)
+    if not with_data:
         on_each(stacks, write)
 
 

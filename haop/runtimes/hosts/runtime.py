@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.errors import Degraded, HaopError, HostSilent, Refused
+from haop.errors import Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
@@ -22,7 +22,7 @@ from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
-from haop.runtimes.hosts.deployment import Stray, Strays
+from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.stack import HostStack, on_each
 
 if TYPE_CHECKING:
@@ -37,10 +37,10 @@ class HostsRuntime(Runtime):
     def __init__(self, project: Project, identity: str) -> None:
         self._project = project
         self._spec = project.spec
-        self._places = self._spec.hosts
-        self._stacks = {host.name: HostStack(project, identity, host) for host in self._places.machines}
+        self._hosts = self._spec.hosts
+        self._stacks = {host.name: HostStack(project, identity, host) for host in self._hosts.machines}
         self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
-        self.strays = Strays(project, identity, self._stacks)
+        self.orphan_finder = OrphanFinder(project, identity, self._stacks)
 
     @property
     def tls(self) -> bool:
@@ -55,7 +55,7 @@ class HostsRuntime(Runtime):
     @property
     def networks(self) -> Sequence[str]:
         """The networks from `haop.toml`; `admit` adds the operators' addresses on the hosts."""
-        return admission.configured_networks(self._places)
+        return admission.configured_networks(self._hosts)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The address of the node's host, and the node's port."""
@@ -80,14 +80,14 @@ class HostsRuntime(Runtime):
         def check(stack: HostStack) -> None:
             stack.containers.check_all()
             stack.check_etcd()
-            stack.require_free_ports(ports_on(stack.host, self._places, self._spec.nodes))
+            stack.require_free_ports(ports_on(stack.host, self._hosts, self._spec.nodes))
             if self._nodes_of(stack):
                 preflight.check_image(self._spec, stack.containers)
             if self._spec.parameters:
                 check_settings(stack.containers, node_image(self._spec), settings)
 
         on_each(self._stacks, check)
-        shared_files.settle(self._project, self._shared())
+        shared_files.resolve_version(self._project, self._shared())
 
     def check_image(self) -> None:
         """Skips unreachable hosts."""
@@ -98,15 +98,15 @@ class HostsRuntime(Runtime):
         """Build or pull images, create volumes and containers, write files; running containers are not changed."""
         placed, outdated = self._by_host(services), list[str]()
 
-        def make(stack: HostStack, say: Callable[[str], None]) -> None:
+        def make(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
             # By haop.toml, not by `services`: a caller may name only some.
             sidecars = {name: self._spec.host_of(name) == stack.host.name for name in self._spec.sidecars}
-            beside = {**self._places.on(stack.host.name), **sidecars}
-            del beside[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
-            for name in (name for name, wanted in beside.items() if not wanted):
+            optional = {**self._hosts.on(stack.host.name), **sidecars}
+            del optional[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
+            for name in (name for name, wanted in optional.items() if not wanted):
                 self._remove(stack, name)
-            outdated.extend(stack.create(own, say))
+            outdated.extend(stack.create(own, report))
             for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
                 preflight.check_image(self._spec, stack.containers, image)
 
@@ -119,11 +119,12 @@ class HostsRuntime(Runtime):
             for name in own.keys() & set(self._nodes_of(stack)):
                 shared_files.share(stack, self._project, name)
 
-        with step("create containers") as say:
-            on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), say))
-            silent = on_each(self._stacks, partial(make, say=say))
-            shared_files.settle(self._project, self._shared())  # after `haop down`, `check` had no container to read
-            on_each({name: stack for name, stack in self._stacks.items() if name not in silent}, provide)
+        with step("create containers") as report:
+            on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), report))
+            unreachable = on_each(self._stacks, partial(make, report=report))
+            # After `haop down`, `check` had no container to read.
+            shared_files.resolve_version(self._project, self._shared())
+            on_each({name: stack for name, stack in self._stacks.items() if name not in unreachable}, provide)
             init_scripts.provide(self._project, self._stacks)
             self.admit()
         return outdated
@@ -147,8 +148,8 @@ class HostsRuntime(Runtime):
     def run_script(self, service: Service, *arguments: str) -> str:
         return scripts.run_script(self._stack(service.name).containers, service, *arguments)
 
-    def run_apart(
-        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    def run_isolated(
+        self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Runs on the service's host, which must also be the node's host."""
         stack = self._stack(service.name)
@@ -157,11 +158,11 @@ class HostsRuntime(Runtime):
             raise Refused(f"{node} is not on {stack.host.name}, where the backups are", hint=hint)
         folders = {f"{self._spec.name}_{service.name}-files": "/etc/haop"}
         secrets = {f"{self._spec.name}_{node}-files": "/run/secrets"} if node else {}
-        return scripts.run_apart(
+        return scripts.run_isolated(
             stack.containers,
             service,
             arguments,
-            say,
+            report,
             data=PurePosixPath(layout(self._spec.postgres).data),
             node=node,
             folders={**folders, **secrets},
@@ -172,16 +173,18 @@ class HostsRuntime(Runtime):
 
     def orphans(self) -> Sequence[str]:
         """Orphans with data on the reachable hosts. A node's leftover on its former host is named `NODE@ADDRESS`."""
-        return sorted(self.name_of(stray) for stray in self.strays.find() if stray.has_data)
+        return sorted(self.name_of(orphan) for orphan in self.orphan_finder.find() if orphan.has_data)
 
-    def name_of(self, stray: Stray) -> str:
+    def name_of(self, orphan: Orphan) -> str:
         """The name by which `state`, `stop` and `remove` address an orphan."""
         named = {*self._spec.sidecars, *(node.name for node in self._spec.nodes)}
         is_taken = (
-            not stray.has_data or stray.service in named or self._found.get(stray.service) not in {None, stray.stack}
+            not orphan.has_data
+            or orphan.service in named
+            or self._found.get(orphan.service) not in {None, orphan.stack}
         )
-        name = f"{stray.service}@{stray.stack.host.address}" if is_taken else stray.service
-        self._found[name] = stray.stack
+        name = f"{orphan.service}@{orphan.stack.host.address}" if is_taken else orphan.service
+        self._found[name] = orphan.stack
         return name
 
     def remove(self, name: str) -> None:
@@ -204,11 +207,11 @@ class HostsRuntime(Runtime):
                 return ServiceState(State.STOPPED if containers.volume_exists(name) else State.ABSENT)
             # Each host builds the image itself: the name identifies its sources, the digest only the build.
             state, image = found["State"], str(found["Config"]["Image"])
-            is_cut = len(self._stacks) > 1 and faults.in_force(stack)
+            is_cut = len(self._stacks) > 1 and faults.is_active(stack)
             reason = logs.exit_reason(state)
             has_data = bool(state["Running"] or reason) or self._has_database(stack, name)
-        except HostSilent as error:
-            return ServiceState(State.UNKNOWN, remark=stack.forget(error).message)
+        except HostUnreachable as error:
+            return ServiceState(State.UNKNOWN, remark=stack.mark_unreachable(error).message)
         if state["Paused"]:
             return ServiceState(State.PAUSED, image=image)
         if state["Running"] and is_cut:
@@ -271,49 +274,49 @@ class HostsRuntime(Runtime):
         """False: the node runs on another machine's kernel."""
         return False
 
-    def endings(self) -> Sequence[LastExit]:
+    def unexpected_exits(self) -> Sequence[LastExit]:
         """From the containers' last exits, on the hosts that answer."""
         names = filter(self._exists, (node.name for node in self._spec.nodes))
         found = ((name, self._stack(name).containers.inspect(name)) for name in names)
-        return [last for name, container in found if container and (last := logs.ending(name, container))]
+        return [last for name, container in found if container and (last := logs.unexpected_exit(name, container))]
 
-    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+    def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the containers of each host; with `volumes`, their volumes."""
 
         def remove(stack: HostStack) -> None:
-            faults.end(stack)
+            faults.clear(stack)
             stack.remember_etcd()
-            stack.compose.run("down", *(["--volumes"] if volumes else []), say=say)
+            stack.compose.run("down", *(["--volumes"] if volumes else []), report=report)
 
-        for stray in self.strays.find():
+        for orphan in self.orphan_finder.find():
             if volumes:
-                self._remove(stray.stack, stray.service)
-            elif not stray.has_data:
-                self.stop(self.name_of(stray))
-        silent = on_each(self._stacks, remove)
-        if volumes and not silent:
+                self._remove(orphan.stack, orphan.service)
+            elif not orphan.has_data:
+                self.stop(self.name_of(orphan))
+        unreachable = on_each(self._stacks, remove)
+        if volumes and not unreachable:
             deployment.write(self._project, deployment.Deployment())
-        if silent:
+        if unreachable:
             what = "nothing was deleted" if volumes else "its nodes may still be running"
-            raise Degraded(f"{', '.join(silent)} did not answer: {what}", hint="run it again once it answers")
+            raise Degraded(f"{', '.join(unreachable)} did not answer: {what}", hint="run it again once it answers")
 
     def _exists(self, name: str) -> bool:
         """Whether the service has a container; False if its host does not answer."""
-        with suppress(HostSilent):
+        with suppress(HostUnreachable):
             return self._stack(name).containers.inspect(name) is not None
         return False
 
     @contextmanager
-    def lend(self, place: Endpoint) -> Iterator[Endpoint]:
+    def reverse_tunnel(self, server: Endpoint) -> Iterator[Endpoint]:
         """Uses `ssh -R`: on each host, the same port on loopback leads to the server."""
-        taken = [node.name for node in self._spec.nodes if node.port == place.port]
-        if taken and any(host.listen_address == ALL_ADDRESSES for host in self._places.machines):
+        taken = [node.name for node in self._spec.nodes if node.port == server.port]
+        if taken and any(host.listen_address == ALL_ADDRESSES for host in self._hosts.machines):
             hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
-            raise Refused(f"port {place.port} of {taken[0]} is also that of the server to be copied", hint=hint)
+            raise Refused(f"port {server.port} of {taken[0]} is also that of the server to be copied", hint=hint)
         with ExitStack() as opened:
-            for host in self._places.machines:
-                opened.enter_context(ssh.lent(host, place))
-            yield Endpoint("127.0.0.1", place.port)
+            for host in self._hosts.machines:
+                opened.enter_context(ssh.reverse_tunnel(host, server))
+            yield Endpoint("127.0.0.1", server.port)
 
     def has_newer_secrets(self) -> bool:
         """Whether an operator has changed `.env` on another machine."""

@@ -53,7 +53,7 @@ def write(project: Project, shared: Shared) -> None:
     _remember(project, shared)
 
 
-def settle(project: Project, newest: Shared | None) -> None:
+def resolve_version(project: Project, newest: Shared | None) -> None:
     """Decide which version this folder's files are, before they are written to the hosts.
 
     Args:

@@ -18,7 +18,7 @@ from os import environ
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from haop.errors import CommandFailed, HaopError, HostSilent, Refused
+from haop.errors import CommandFailed, HaopError, HostUnreachable, Refused
 from haop.model.config.hosts import HostSpec, is_address
 from haop.model.service import Endpoint
 from haop.system.programs import attached, run
@@ -28,13 +28,13 @@ _OPTIONS = (
     "BatchMode=yes", "ConnectTimeout=5", "ServerAliveInterval=2", "ServerAliveCountMax=3", "ExitOnForwardFailure=yes",
     "StreamLocalBindUnlink=yes", "ControlMaster=auto", "ControlPersist=10m",
 )  # fmt: skip
-_KEPT = ("HOME", "SSH_AUTH_SOCK", "DOCKER_CONFIG")
+_PASSED_ENV = ("HOME", "SSH_AUTH_SOCK", "DOCKER_CONFIG")
 
 _ANY_PORT = 9  # nothing is sent
 # A separate connection: a multiplexed one may have been opened from a former address.
 _SOURCE_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ControlPath=none")
 # Prints the client's address, then the route to each argument.
-_ASK = (
+_SOURCES_SCRIPT = (
     'echo "client $SSH_CONNECTION"; PATH=$PATH:/usr/sbin:/sbin; for peer; do '
     'found=$(getent ahostsv4 "$peer" | head -n 1); found=${found%% *}; ip -o route get "${found:-$peer}"; done; true'
 )
@@ -44,19 +44,19 @@ def engine(host: HostSpec) -> str:
     """The address of the host's Docker engine, as the SDK wants it.
 
     Raises:
-        HostSilent: ssh cannot connect, or does not get through to the engine; with the reason.
+        HostUnreachable: ssh cannot connect, or does not get through to the engine; with the reason.
     """
     url = urlsplit(host.docker)
     if url.scheme != "ssh":
         return host.docker
-    place = _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
-    forwarded = place.with_suffix(".docker")
-    with place.with_suffix(".lock").open("w") as lock:
+    base_path = _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
+    forwarded = base_path.with_suffix(".docker")
+    with base_path.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may start at once
         if not _listens(forwarded):
-            _forward(host, place, f"{forwarded}:{host.socket}")
-            if _hangs_up(forwarded):
-                raise _not_forwarded(host, place.with_suffix(".control"))
+            _forward(host, base_path, f"{forwarded}:{host.socket}")
+            if _closes_connection(forwarded):
+                raise _not_forwarded(host, base_path.with_suffix(".control"))
     return f"unix://{forwarded}"
 
 
@@ -78,7 +78,7 @@ def of_context(name: str) -> str:
 
 
 @contextmanager
-def lent(host: HostSpec, place: Endpoint) -> Iterator[None]:
+def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
     """Let the host reach a server of this machine, on the same port of its own loopback, while the context is open.
 
     A broken connection is reopened.
@@ -90,7 +90,7 @@ def lent(host: HostSpec, place: Endpoint) -> Iterator[None]:
         yield
         return
     options = [word for option in (*_OPTIONS[:5], "ControlPath=none") for word in ("-o", option)]
-    forward = f"127.0.0.1:{place.port}:{place.host}:{place.port}"
+    forward = f"127.0.0.1:{server.port}:{server.host}:{server.port}"
     argv = ("ssh", *options, "-R", forward, *_target(host), "echo ready; while sleep 60; do echo; done")
     with attached(argv, environment=_environment(), ready="ready"):
         yield
@@ -104,9 +104,9 @@ def ssh_port(host: HostSpec) -> int | None:
     return next(int(line.split()[1]) for line in settings.splitlines() if line.startswith("port "))
 
 
-def _forward(host: HostSpec, place: Path, sockets: str) -> None:
+def _forward(host: HostSpec, base_path: Path, sockets: str) -> None:
     """Forward the socket; ssh keeps running in the background."""
-    log, control = place.with_suffix(".log"), place.with_suffix(".control")
+    log, control = base_path.with_suffix(".log"), base_path.with_suffix(".control")
     if control.exists():  # a control master that no longer forwards would accept the request without effect
         _close(host, control)
     options = [word for option in (*_OPTIONS, f"ControlPath={control}") for word in ("-o", option)]
@@ -119,7 +119,7 @@ def _forward(host: HostSpec, place: Path, sockets: str) -> None:
         with suppress(OSError):
             lines = log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
         reason = lines[-1] if lines else error.message
-        raise HostSilent(
+        raise HostUnreachable(
             f"{host.name} does not answer: {reason}", hint=f"try it: ssh {' '.join(_target(host))} docker version"
         ) from error
 
@@ -129,35 +129,35 @@ def _close(host: HostSpec, control: Path) -> None:
         run(("ssh", "-O", "exit", "-o", f"ControlPath={control}", *_target(host)), timeout=_SECONDS)
 
 
-def _hangs_up(path: Path) -> bool:
+def _closes_connection(path: Path) -> bool:
     """Whether ssh closes a connection to that socket: the host decides on a forwarding only when it is used."""
-    with closing(socket.socket(socket.AF_UNIX)) as link:
-        link.settimeout(1)
+    with closing(socket.socket(socket.AF_UNIX)) as connection:
+        connection.settimeout(1)
         try:
-            link.connect(str(path))
-            link.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-            return not link.recv(1)
+            connection.connect(str(path))
+            connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            return not connection.recv(1)
         except OSError as error:
             return not isinstance(error, TimeoutError)
 
 
-def _not_forwarded(host: HostSpec, control: Path) -> HostSilent:
+def _not_forwarded(host: HostSpec, control: Path) -> HostUnreachable:
     """Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
 
     Closes the connection, because changed permissions apply only to a new one.
     """
-    ask = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
-    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), ask)
+    command = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
+    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), command)
     try:
         run(argv, environment=_environment(), timeout=_SECONDS)
     except CommandFailed as error:
-        return HostSilent(
+        return HostUnreachable(
             f"Docker on {host.name} does not answer: {error.message.splitlines()[-1]}",
             hint="start Docker there, and add the user of ssh to the group docker",
         )
     finally:
         _close(host, control)
-    return HostSilent(
+    return HostUnreachable(
         f"the ssh server of {host.name} refuses to forward Docker's socket (see AllowStreamLocalForwarding, "
         "AllowTcpForwarding and DisableForwarding in sshd_config, and the key's options in authorized_keys)",
         hint="allow forwarding for this user",
@@ -172,15 +172,15 @@ def _target(host: HostSpec) -> tuple[str, ...]:
 
 
 def _environment() -> dict[str, str]:
-    return {name: os.environ[name] for name in _KEPT if name in os.environ}
+    return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}
 
 
 def _listens(path: Path) -> bool:
     """Whether ssh still forwards that socket."""
-    with closing(socket.socket(socket.AF_UNIX)) as link:
-        link.settimeout(1)
+    with closing(socket.socket(socket.AF_UNIX)) as connection:
+        connection.settimeout(1)
         try:
-            link.connect(str(path))
+            connection.connect(str(path))
         except OSError:
             return False
     return True
@@ -216,13 +216,13 @@ def routed(addresses: Iterable[str]) -> set[str]:
     found = set()
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as link:
-            link.connect((address, _ANY_PORT))
-            found.add(link.getsockname()[0])
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as connection:
+            connection.connect((address, _ANY_PORT))
+            found.add(connection.getsockname()[0])
     return found
 
 
-def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
+def source_addresses(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
     """The addresses of this machine as the host sees them, and those from which the host connects to its peers.
 
     Only the host's sshd knows this machine's address after NAT. If ssh takes another route (a proxy or jump host), the
@@ -231,15 +231,15 @@ def seen_by(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
     own = resolved(host.address)
     if not host.docker.startswith("ssh:"):
         return routed(own), own | routed(address for peer in peers for address in resolved(peer))
-    target, direct, printed = f"ssh://{urlsplit(host.docker).netloc}", False, ""
+    target, direct, output = f"ssh://{urlsplit(host.docker).netloc}", False, ""
     kept = {name: environ[name] for name in ("HOME", "SSH_AUTH_SOCK") if name in environ}
     with suppress(CommandFailed):
         direct = is_direct(run(("ssh", "-G", "--", target), environment=kept).stdout, own)
         family = ("-6" if ":" in host.address else "-4",) if direct else ()
-        argv = ("ssh", *_SOURCE_OPTIONS, *family, "--", target, shlex.join(("sh", "-c", _ASK, "sh", *peers)))
-        printed = run(argv, environment=kept, timeout=_SECONDS).stdout
-    operator = set() if direct and not printed else (direct and after("client", printed)) or routed(own)
-    return operator, own | after("src", printed)
+        argv = ("ssh", *_SOURCE_OPTIONS, *family, "--", target, shlex.join(("sh", "-c", _SOURCES_SCRIPT, "sh", *peers)))
+        output = run(argv, environment=kept, timeout=_SECONDS).stdout
+    operator = set() if direct and not output else (direct and _addresses_after("client", output)) or routed(own)
+    return operator, own | _addresses_after("src", output)
 
 
 def is_direct(settings: str, addresses: set[str]) -> bool:
@@ -248,10 +248,10 @@ def is_direct(settings: str, addresses: set[str]) -> bool:
     return not {"proxyjump", "proxycommand"} & values.keys() and bool(resolved(values["hostname"]) & addresses)
 
 
-def after(word: str, printed: str) -> set[str]:
+def _addresses_after(word: str, output: str) -> set[str]:
     """The IP addresses that follow a word.
 
-    >>> after("src", "10.0.0.2 dev eth0 src 10.0.0.1 uid 0 src nothing")
+    >>> _addresses_after("src", "10.0.0.2 dev eth0 src 10.0.0.1 uid 0 src nothing")
     {'10.0.0.1'}
     """
-    return {second for first, second in pairwise(printed.split()) if first == word and is_address(second)}
+    return {second for first, second in pairwise(output.split()) if first == word and is_address(second)}

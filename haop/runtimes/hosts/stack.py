@@ -12,7 +12,7 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop.errors import HaopError, HostSilent, Refused
+from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
 from haop.model.config.spec import node_image
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 FILES = PurePosixPath("/etc/haop")
 PATRONI = "patroni.yml"
 _DIGEST = "digest"
-_BESIDE = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
+_SCRIPT_SUFFIXES = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
 _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
 
-RECORD = PurePosixPath("/etc/haop/etcd-version")
+_ETCD_VERSION_FILE = PurePosixPath("/etc/haop/etcd-version")
 
 
 class HostStack:
@@ -43,10 +43,10 @@ class HostStack:
     def __init__(self, project: Project, identity: str | None, host: HostSpec) -> None:
         self._project = project
         self._identity = identity
-        self._places = project.spec.hosts
+        self._hosts = project.spec.hosts
         self.host = host
-        self._silent: HostSilent | None = None
-        self._silent_at = 0.0
+        self._unreachable: HostUnreachable | None = None
+        self._unreachable_at = 0.0
 
     @cached_property
     def containers(self) -> "Containers":
@@ -63,31 +63,31 @@ class HostStack:
 
     @cached_property
     def sources(self) -> tuple[set[str], set[str]]:
-        """The source addresses of this machine and of the host; see `ssh.seen_by`."""
-        return ssh.seen_by(self.host, [host.address for host in self._places.machines if host != self.host])
+        """The source addresses of this machine and of the host; see `ssh.source_addresses`."""
+        return ssh.source_addresses(self.host, [host.address for host in self._hosts.machines if host != self.host])
 
     def _connect(self) -> Any:
         """A Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
         from haop.docker.engine import connect  # noqa: PLC0415 - see above
 
-        if self._silent and SYSTEM_CLOCK.monotonic() - self._silent_at < _REMEMBERED_SECONDS:
-            raise self._silent
+        if self._unreachable and SYSTEM_CLOCK.monotonic() - self._unreachable_at < _REMEMBERED_SECONDS:
+            raise self._unreachable
         try:
             return connect(ssh.engine(self.host), _ANSWER_SECONDS)
         except Refused as error:
-            self._silent = HostSilent(f"{self.host.name} does not answer: {error.message}", hint=error.hint)
-        except HostSilent as error:
-            self._silent = error
-        self._silent_at = SYSTEM_CLOCK.monotonic()
-        raise self._silent
+            self._unreachable = HostUnreachable(f"{self.host.name} does not answer: {error.message}", hint=error.hint)
+        except HostUnreachable as error:
+            self._unreachable = error
+        self._unreachable_at = SYSTEM_CLOCK.monotonic()
+        raise self._unreachable
 
-    def forget(self, error: HostSilent) -> HostSilent:
+    def mark_unreachable(self, error: HostUnreachable) -> HostUnreachable:
         """Drop the client of a host that has stopped answering. Returns the error, with the host's name."""
-        if error is not self._silent:
+        if error is not self._unreachable:
             self.__dict__.pop("containers", None)
-            self._silent = HostSilent(f"{self.host.name} does not answer any more", hint=error.hint)
-            self._silent_at = SYSTEM_CLOCK.monotonic()
-        return self._silent
+            self._unreachable = HostUnreachable(f"{self.host.name} does not answer any more", hint=error.hint)
+            self._unreachable_at = SYSTEM_CLOCK.monotonic()
+        return self._unreachable
 
     def require_free_ports(self, wanted: Mapping[str, Sequence[int]]) -> None:
         """Refuse ports of stopped services on which something else listens.
@@ -103,7 +103,7 @@ class HostStack:
                     hint = "stop what listens there (ss -ltnp), or choose another port in haop.toml"
                     raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
 
-    def check_base(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> None:
+    def check_base(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> None:
         """Before a build from the nodes' image: pull it, and refuse an unusable one. Refuse an unusable device."""
         from haop.docker.compose import pull  # noqa: PLC0415 - see above
 
@@ -111,24 +111,26 @@ class HostStack:
         built = {each.image for each in services.values() if each.image and base in each.arguments.values()}
         if not all(map(self.containers.has_image, built)):
             if not self.containers.has_image(base):
-                pull(base, ssh.engine(self.host), say)
+                pull(base, ssh.engine(self.host), report)
             preflight.check_base(self._project.spec, self.containers)
         for device in {device for each in services.values() for device in each.devices}:
             image = next(filter(self.containers.has_image, built), base)
-            require_usable(self.containers, self.host.name, device, image)
+            _require_device(self.containers, self.host.name, device, image)
 
     def check_etcd(self) -> None:
         """Refuse to downgrade the host's etcd member."""
         member = f"{VOTER}{self.host.name}"
-        require_not_older(member, known(self.containers, member), self._places.etcd_version)
+        require_not_older(member, _etcd_version(self.containers, member), self._hosts.etcd_version)
 
     def remember_etcd(self) -> None:
         """Record the version of the host's etcd member in the member's volume, which outlives the container."""
-        member, record = f"{VOTER}{self.host.name}", RECORD
-        if (had := known(self.containers, member)) and self.containers.files.read(member, record) != had.encode():
-            self.containers.files.put(member, record.parent, packed({record.name: had}, 0))
+        member, record = f"{VOTER}{self.host.name}", _ETCD_VERSION_FILE
+        if (previous := _etcd_version(self.containers, member)) and self.containers.files.read(
+            member, record
+        ) != previous.encode():
+            self.containers.files.put(member, record.parent, packed({record.name: previous}, 0))
 
-    def create(self, services: Mapping[str, Service], say: "Callable[[str], None]") -> Sequence[str]:
+    def create(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
         from haop.runtimes.compose.preflight import hash_of  # noqa: PLC0415 - see above
 
@@ -138,8 +140,8 @@ class HostStack:
         outdated = [name for name, found in existing.items() if hash_of(found) != hashes.get(name)]
         running = [name for name in outdated if existing[name]["State"]["Running"]]
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
-            self.compose.build([services[name] for name in due], self.containers.has_image, say)
-            self.compose.run("up", "--no-start", "--no-deps", *due, say=say)
+            self.compose.build([services[name] for name in due], self.containers.has_image, report)
+            self.compose.run("up", "--no-start", "--no-deps", *due, report=report)
             self.check_etcd()  # after `haop down` its volume can be read only now
         self.remember_etcd()
         return running
@@ -151,12 +153,16 @@ class HostStack:
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
         # A script is copied there, too; the servers' user runs it.
-        scripts = [each for each in self._project.stack.iterdir() if each.suffix in _BESIDE] if service.script else []
+        scripts = (
+            [each for each in self._project.stack.iterdir() if each.suffix in _SCRIPT_SUFFIXES]
+            if service.script
+            else []
+        )
         shared = {each.name: each.read_text(encoding="utf-8") for each in scripts}
         secrets = {str(path): text for path, text in service.secrets.items()}
         if service.kind is Kind.NODE:
             secrets[PATRONI] = admission.apply_to_patroni_config(
-                secrets[PATRONI], self.admitted(service.name), self._places
+                secrets[PATRONI], self.admitted(service.name), self._hosts
             )
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
         if self.containers.files.read(service.name, FILES / _DIGEST) == digest.encode():
@@ -175,26 +181,26 @@ class HostStack:
         self.containers.files.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
 
 
-def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostSilent]:
+def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostUnreachable]:
     """Act on all hosts at once. Returns those that do not answer, with the reason.
 
     Raises:
         HaopError: the action failed on a host, or no host answers.
     """
 
-    def attempt(stack: HostStack) -> HostSilent | None:
+    def attempt(stack: HostStack) -> HostUnreachable | None:
         try:
             act(stack)
-        except HostSilent as error:
+        except HostUnreachable as error:
             return error
         return None
 
     with ThreadPoolExecutor(len(stacks), thread_name_prefix="host") as pool:
         results = dict(zip(stacks, pool.map(attempt, stacks.values()), strict=True))
-    silent = {name: error for name, error in results.items() if error}
-    if len(silent) == len(results):
-        raise next(iter(silent.values()))
-    return silent
+    unreachable = {name: error for name, error in results.items() if error}
+    if len(unreachable) == len(results):
+        raise next(iter(unreachable.values()))
+    return unreachable
 
 
 def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
@@ -214,37 +220,39 @@ def _owner(user: str | None) -> int:
     return int(user) if user and user.isdecimal() else 0
 
 
-def newest(texts: Iterable[str]) -> str | None:
+def _newest_version(texts: Iterable[str]) -> str | None:
     """The highest version among these versions and names of images; None if none has one.
 
-    >>> newest(["3.6.9", "quay.io/coreos/etcd:v3.6.14-arm64", "10.0.0.1:5000/etcd:latest", ""])
+    >>> _newest_version(["3.6.9", "quay.io/coreos/etcd:v3.6.14-arm64", "10.0.0.1:5000/etcd:latest", ""])
     '3.6.14'
     """
     found = (match[1] for text in texts if (match := re.search(r"(?:^|:v?)(\d+\.\d+\.\d+)(?![.\d])", text)))
     return max(found, key=lambda version: tuple(map(int, version.split("."))), default=None)
 
 
-def known(containers: "Containers", member: str) -> str | None:
+def _etcd_version(containers: "Containers", member: str) -> str | None:
     """The highest version that an etcd member has run; None without a container: its volume is then unreadable."""
     if not (found := containers.inspect(member)):
         return None
-    return newest([found["Config"]["Image"], (containers.files.read(member, RECORD) or b"").decode()])
+    return _newest_version(
+        [found["Config"]["Image"], (containers.files.read(member, _ETCD_VERSION_FILE) or b"").decode()]
+    )
 
 
-def require_not_older(member: str, had: str | None, wanted: str) -> None:
+def require_not_older(member: str, previous: str | None, wanted: str) -> None:
     """Refuse a downgrade.
 
     Raises:
         Refused: names both versions.
     """
-    if had and newest([had, wanted]) != wanted:
+    if previous and _newest_version([previous, wanted]) != wanted:
         raise Refused(
-            f"{member} has run etcd {had}, and would be downgraded to {wanted}",
-            hint=f'upgrade haop on this machine, or set version = "{had}" under [etcd] in haop.toml',
+            f"{member} has run etcd {previous}, and would be downgraded to {wanted}",
+            hint=f'upgrade haop on this machine, or set version = "{previous}" under [etcd] in haop.toml',
         )
 
 
-def require_usable(containers: "Containers", host: str, device: str, image: str) -> None:
+def _require_device(containers: "Containers", host: str, device: str, image: str) -> None:
     """Refuse a watchdog device that is missing, or that the node could not write to.
 
     Raises:

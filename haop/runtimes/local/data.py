@@ -44,7 +44,7 @@ class LocalFolders:
     @cached_property
     def run_as(self) -> RunAs:
         """The user who runs the servers."""
-        return preflight.choose(self._user, self.home)
+        return preflight.choose_user(self._user, self.home)
 
     @contextmanager
     def _as_server_user(self) -> Iterator[None]:
@@ -53,7 +53,7 @@ class LocalFolders:
             with self.run_as.files():
                 yield
         except PermissionError:
-            preflight.check_reach(self.home, self.run_as)
+            preflight.check_traversable(self.home, self.run_as)
             raise
 
     @property
@@ -65,8 +65,8 @@ class LocalFolders:
         """The data directory."""
         return self.home / name / "data"
 
-    def beside(self, name: str, what: str) -> Path:
-        """A path beside the data directory."""
+    def sibling(self, name: str, what: str) -> Path:
+        """A path next to the data directory."""
         return self.home / name / f"data.{what}"
 
     def record(self, name: str) -> Path:
@@ -93,24 +93,24 @@ class LocalFolders:
             wait_until(acquired, deadline=60, pause=0.01, waiting_for=f"another process to start {name}")
             yield
 
-    def holds(self, name: str, path: PurePath) -> bool:
+    def has_file(self, name: str, path: PurePath) -> bool:
         """Whether the data directory has the path."""
         with self._as_server_user():
             return os.path.exists(self.data(name) / path)  # noqa: PTH110 - Path.exists() raises without permission
 
     def read(self, name: str, path: PurePath) -> bytes | None:
         """A file of the data directory; None if it does not exist."""
-        return files.whole(self.pieces(name, path, 0), path) if self.holds(name, path) else None
+        return files.whole(self.read_chunks(name, path, 0), path) if self.has_file(name, path) else None
 
-    def pieces(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
         """The chunks of a file from an offset on; nothing if it does not exist."""
         with suppress(FileNotFoundError):
             with self._as_server_user():
                 descriptor = private_files.regular(self.data(name) / path)
             with os.fdopen(descriptor, "rb") as file:
                 file.seek(offset)
-                while piece := file.read(_CHUNK):
-                    yield piece
+                while chunk := file.read(_CHUNK):
+                    yield chunk
 
     def prepare(self, service: Service) -> Path:
         """Create the folders and secrets of a service; returns its folder."""
@@ -135,7 +135,7 @@ class LocalFolders:
                 private_files.write(home / "files" / name, text)
         return home
 
-    def give(self, folder: Path) -> None:
+    def chown_empty(self, folder: Path) -> None:
         """Give the servers' user ownership of an empty folder that `haop.toml` names.
 
         Raises:
@@ -194,30 +194,30 @@ class LocalFolders:
 
     def fenced(self, name: str) -> bool:
         """Whether the node's marker prevents it from being the primary."""
-        return bool(word := self.word(name)) and fence_marker.keeps_back(word)
+        return bool(marker := self.read_marker(name)) and fence_marker.blocks_primary(marker)
 
-    def word(self, name: str) -> str:
+    def read_marker(self, name: str) -> str:
         """The text of the fence marker; "" if there is none."""
-        marker = self.beside(name, "fence")
+        path = self.sibling(name, "fence")
         try:
             with self._as_server_user():
-                return fence_marker.parse(private_files.first_line(marker, fence_marker.BYTES_AT_MOST))
+                return fence_marker.parse(private_files.first_line(path, fence_marker.MAX_BYTES))
         except FileNotFoundError:
             return ""
         except OSError:
             return fence_marker.UNKNOWN
 
-    def mark(self, name: str, word: str) -> None:
+    def mark(self, name: str, marker: str) -> None:
         """Write the fence marker atomically, and flush it to disk.
 
         Raises:
             HaopError: the marker could not be written.
         """
-        marker = self.beside(name, "fence")
+        path = self.sibling(name, "fence")
         try:
             with self._as_server_user():
-                private_files.write(marker, f"{word}\n", self.beside(name, "fence.room"))
-                sync_folder(marker.parent)
+                private_files.write(path, f"{marker}\n", self.sibling(name, "fence.room"))
+                sync_folder(path.parent)
         except OSError as error:
             hint = "do not promote another node; check the disk"
             raise HaopError(f"cannot write the fence marker of {name}: {error.strerror}", hint=hint) from error
@@ -228,23 +228,23 @@ class LocalFolders:
             with self._as_server_user(), files.opened(self.data(name)) as folder:
                 if os.fstat(folder).st_uid == self.run_as.uid:
                     files.ensure(folder, fence_marker.CONF, fence_marker.line(name))
-                    files.ensure(folder, fence_marker.NOTE, fence_marker.note(name, self.beside(name, "fence").name))
+                    files.ensure(folder, fence_marker.NOTE, fence_marker.note(name, self.sibling(name, "fence").name))
         except FileNotFoundError:
             return
         except (OSError, HaopError) as error:
             _LOG.warning("cannot seal the data of %s: %s", name, error)
 
-    def give_back(self, name: str) -> None:
+    def cancel_rebuild(self, name: str) -> None:
         """Restore the marker from before a rebuild, unless the clone has already replaced the data."""
         with self._as_server_user():
-            replaced = os.path.lexists(self.beside(name, "replaced"))
-        if not fence_marker.is_rebuild(self.word(name)) or replaced:
+            replaced = os.path.lexists(self.sibling(name, "replaced"))
+        if not fence_marker.is_rebuild(self.read_marker(name)) or replaced:
             return
-        if word := fence_marker.before_rebuild(self.word(name)):
-            self.mark(name, word)
+        if marker := fence_marker.before_rebuild(self.read_marker(name)):
+            self.mark(name, marker)
         else:
             with self._as_server_user():
-                private_files.remove(self.beside(name, "fence"))
+                private_files.remove(self.sibling(name, "fence"))
 
 
 class LocalData:
@@ -261,25 +261,25 @@ class LocalData:
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         return self._folders.read(name, path)
 
-    def pieces(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        return self._folders.pieces(name, path, offset)
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+        return self._folders.read_chunks(name, path, offset)
 
-    def holds(self, name: str, path: PurePosixPath) -> bool:
-        return self._folders.holds(name, path)
+    def has_file(self, name: str, path: PurePosixPath) -> bool:
+        return self._folders.has_file(name, path)
 
-    def lend(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
+    def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Nothing to copy: all servers run as the same user and can read the original files."""
         return PurePosixPath(self._folders.data(name) / files[0].parent)
 
-    def take_back(self, to: str) -> None:
-        """Nothing to do: `lend` copies nothing."""
+    def unshare_files(self, to: str) -> None:
+        """Nothing to do: `share_files` copies nothing."""
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        return kept_wal.collect(self._folders.beside(name, kept_wal.FOLDER), into, self._run_as)
+        return kept_wal.collect(self._folders.sibling(name, kept_wal.FOLDER), into, self._run_as)
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
         with self._run_as.files():
-            kept_wal.discard(self._folders.beside(name, kept_wal.FOLDER), kept)
+            kept_wal.discard(self._folders.sibling(name, kept_wal.FOLDER), kept)
 
     def process(self, name: str) -> psutil.Process | None:
         """The running process of a node; None if there is none."""
@@ -291,19 +291,19 @@ class LocalData:
         PostgreSQL tests the old process with signal 0, and a zombie still responds. If process 1 of the system does not
         reap zombies, the test succeeds forever.
         """
-        self.end_all(name)
+        self.kill_servers(name)
         release(self._folders.data(name), self._run_as)  # a clone may replace this directory
         with self._run_as.files():
             (self._folders.data(name) / "postmaster.pid").unlink(missing_ok=True)
 
     def fence(self, name: str, *, damaged: bool = False) -> None:
         """Kill the node, write its fence marker, verify that no process uses its data directory."""
-        self.end_all(name)
+        self.kill_servers(name)
         if process := self.process(name):
             processes.kill(process)  # a node script, which has another working directory
-        self._folders.mark(name, fence_marker.fenced(self._folders.word(name), damaged=damaged))
+        self._folders.mark(name, fence_marker.fenced(self._folders.read_marker(name), damaged=damaged))
         self._folders.seal(name)
-        self.end_all(name)  # a server that was started meanwhile; from now on none can start
+        self.kill_servers(name)  # a server that was started meanwhile; from now on none can start
         if self.process(name):
             hint = "do not promote another node while it is running"
             raise HaopError(f"cannot fence {name}: it is still running", hint=hint)
@@ -318,47 +318,47 @@ class LocalData:
             return None
         self._folders.seal(name)
         if found := self.intruder(name):
-            self.end_all(name)
+            self.kill_servers(name)
         return found
 
     def readmit(self, name: str, *, rebuild: bool = False) -> None:
         """Change the marker from "fenced" to "rejoin"; the node script removes it once the node is a standby."""
         self.enforce(name)
-        self._folders.mark(name, fence_marker.readmitted(name, self._folders.word(name), rebuild=rebuild))
+        self._folders.mark(name, fence_marker.readmitted(name, self._folders.read_marker(name), rebuild=rebuild))
 
     def reinstate(self, name: str) -> None:
         """Change the marker from "fenced" to "reinstate"; the node script removes it."""
         self.enforce(name)
-        self._folders.mark(name, fence_marker.reinstated(name, self._folders.word(name)))
+        self._folders.mark(name, fence_marker.reinstated(name, self._folders.read_marker(name)))
 
     def replace(self, name: str) -> None:
         """Change the marker to "restored"; the node script does the rest."""
         self._folders.mark(name, fence_marker.RESTORED)
 
     def replacing(self, name: str) -> bool:
-        return self._folders.word(name) == fence_marker.RESTORED
+        return self._folders.read_marker(name) == fence_marker.RESTORED
 
     def rejoining(self, name: str) -> bool:
-        return self.process(name) is not None and fence_marker.is_on_its_way(self._folders.word(name))
+        return self.process(name) is not None and fence_marker.is_rejoining(self._folders.read_marker(name))
 
     def rebuilding(self, name: str) -> bool:
-        return fence_marker.is_rebuild(self._folders.word(name))
+        return fence_marker.is_rebuild(self._folders.read_marker(name))
 
-    def give_back(self, name: str) -> None:
-        self._folders.give_back(name)
+    def cancel_rebuild(self, name: str) -> None:
+        self._folders.cancel_rebuild(name)
 
     def intruder(self, name: str) -> str | None:
         """The server process that runs on a fenced node's data; None if there is none, or no fence."""
         found = processes.server_in(self._folders.data(name)) if self._is_sealed(name) else None
         return f"process {found}" if found else None
 
-    def end_all(self, name: str) -> None:
+    def kill_servers(self, name: str) -> None:
         """Kill every server process that uses a node's data directory."""
-        processes.end_all(self._folders.data(name), self._run_as.uid)
+        processes.kill_servers(self._folders.data(name), self._run_as.uid)
 
     def _is_sealed(self, name: str) -> bool:
         return fence_marker.requires_seal(
-            self._folders.word(name), lambda: bool(processes.recorded(self._folders.record(name), self._run_as))
+            self._folders.read_marker(name), lambda: bool(processes.recorded(self._folders.record(name), self._run_as))
         )
 
 

@@ -14,7 +14,7 @@ from typing import IO
 
 from haop.model.service import LogLine
 from haop.postgres import log
-from haop.system import files as tailing
+from haop.system import files as log_files
 from haop.system import private_files
 from haop.system.privileges import RunAs
 
@@ -37,7 +37,7 @@ def newest_first(home: Path, name: str, owner: RunAs) -> Iterator[LogLine]:
     """Entries of a node's log, the newest first; read only as far as needed."""
     with ExitStack() as stack:
         files = _opened(home, name, owner, stack)
-        lines = (line.decode(errors="replace") for file in files for line in tailing.newest_first(file))
+        lines = (line.decode(errors="replace") for file in files for line in log_files.newest_first(file))
         yield from log.newest_first(lines, name)
 
 
@@ -92,12 +92,12 @@ class _Reader:
         with ExitStack() as stack:
             files = []
             for file in _opened(self._home, self._name, self._owner, stack):
-                begin = None if since is None else tailing.start(file, log.older_than(since))
+                begin = None if since is None else log_files.start(file, log.older_than(since))
                 file.seek(begin or 0)
                 files.append(file)
                 if begin is not None:
                     break
-            yield from self._entries(line for file in reversed(files) for line in tailing.oldest_first(file))
+            yield from self._entries(line for file in reversed(files) for line in log_files.oldest_first(file))
             if files:
                 self._file = os.fdopen(os.dup(files[0].fileno()), "rb")
 
@@ -113,13 +113,13 @@ class _Reader:
                 previous, self._file = self._file, current
                 if previous:
                     with previous:
-                        yield from tailing.oldest_first(previous)
+                        yield from log_files.oldest_first(previous)
             else:
                 current.close()
         if self._file:
             if os.fstat(self._file.fileno()).st_size < self._file.tell():
                 self._file.seek(0)  # the file was truncated
-            yield from tailing.oldest_first(self._file)
+            yield from log_files.oldest_first(self._file)
 
     def _entries(self, lines: Iterator[bytes]) -> Iterator[LogLine]:
         """Parse complete lines; continuation lines belong to the last entry."""
@@ -129,7 +129,7 @@ class _Reader:
 
     def _complete_lines(self, lines: Iterator[bytes]) -> Iterator[str]:
         for line in lines:
-            self._rest = self._rest[: tailing.LONGEST] + line
+            self._rest = self._rest[: log_files.LONGEST] + line
             if line.endswith(b"\n"):
                 yield self._rest.decode(errors="replace")
                 self._rest = b""

@@ -102,7 +102,7 @@ def check_settings(settings: str, found: Installation) -> None:
             raise Refused(f"PostgreSQL rejects its settings: {errors}", hint=hint) from error
 
 
-def copied(found: Installation, state: Path) -> Path:
+def copy_package(found: Installation, state: Path) -> Path:
     """Copy PostgreSQL's pip package, with its libraries, to a folder that every user can read.
 
     The copy appears only when it is complete.
@@ -130,8 +130,8 @@ def _copy(package: Path, temporary: Path) -> None:
     """Copy file by file: the errors of `shutil.copytree` do not say that the disk is full."""
     temporary.mkdir()
     temporary.chmod(0o755)
-    beside = package.with_name(f"{package.name}.libs")
-    for folder in (folder for folder in (package, beside) if folder.is_dir()):
+    libraries = package.with_name(f"{package.name}.libs")
+    for folder in (folder for folder in (package, libraries) if folder.is_dir()):
         for source in (folder, *sorted(folder.rglob("*"))):
             target = temporary / source.relative_to(package.parent)
             if source.is_symlink():
@@ -144,7 +144,7 @@ def _copy(package: Path, temporary: Path) -> None:
                 target.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)
 
 
-def choose(configured: str | None, existing: Path) -> RunAs:
+def choose_user(configured: str | None, existing: Path) -> RunAs:
     """The user for the servers: the current user, unless that is root.
 
     For root: the user named in the configuration, the owner of the nodes' folder, the user behind sudo, `postgres`,
@@ -167,9 +167,9 @@ def choose(configured: str | None, existing: Path) -> RunAs:
     raise Refused("PostgreSQL refuses to run as root", hint="set another user under [local] in haop.toml: user = ...")
 
 
-def of(project: Project) -> RunAs:
-    """The user for the servers of a project's local runtime. Raises the errors of `choose`."""
-    return choose(project.spec.local.user, project.state / "local")
+def server_user(project: Project) -> RunAs:
+    """The user for the servers of a project's local runtime. Raises the errors of `choose_user`."""
+    return choose_user(project.spec.local.user, project.state / "local")
 
 
 def _candidates(configured: str | None, existing: Path) -> Iterator[pwd.struct_passwd]:
@@ -192,7 +192,7 @@ def _candidates(configured: str | None, existing: Path) -> Iterator[pwd.struct_p
             continue
 
 
-def check_reach(folder: Path, run_as: RunAs) -> None:
+def check_traversable(folder: Path, run_as: RunAs) -> None:
     """Refuse a folder that the user cannot enter.
 
     Raises:

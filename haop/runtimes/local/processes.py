@@ -42,9 +42,9 @@ def remember(record: Path, pid: int) -> None:
         record.unlink(missing_ok=True)
         return
     record.parent.mkdir(exist_ok=True)
-    making = record.with_suffix(".new")  # a guard reads it at any moment
-    making.write_text(json.dumps({"pid": pid, "identity": known}), encoding="utf-8")
-    making.replace(record)
+    temporary = record.with_suffix(".new")  # a guard reads it at any moment
+    temporary.write_text(json.dumps({"pid": pid, "identity": known}), encoding="utf-8")
+    temporary.replace(record)
 
 
 def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
@@ -62,7 +62,7 @@ def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
     if process := recorded(record, owner):
         return process
     with suppress(OSError, ValueError, psutil.Error):
-        process = psutil.Process(holder(data, owner))
+        process = psutil.Process(_lock_file_pid(data, owner))
         with owner.files():
             works = works_in(process.pid, data)
         if works and process.uids().real == owner.uid and alive(process):
@@ -70,7 +70,7 @@ def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
     return None
 
 
-def holder(data: Path, owner: RunAs) -> int:
+def _lock_file_pid(data: Path, owner: RunAs) -> int:
     """The process ID in a data directory's lock file; negative for a single-user server, as in a rewind.
 
     Raises:
@@ -94,7 +94,7 @@ def recorded_pids(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
     with suppress(OSError, ValueError, KeyError):
         found.add(int(json.loads(record.read_text(encoding="utf-8"))["pid"]))
     with suppress(OSError, ValueError):
-        found.add(holder(data, owner))
+        found.add(_lock_file_pid(data, owner))
     return frozenset(pid for pid in found if pid > 0)
 
 
@@ -145,10 +145,10 @@ def kill(process: psutil.Process) -> None:
         for member in family:
             with suppress(psutil.NoSuchProcess):
                 member.kill()
-        await_end(family)
+        await_exit(family)
 
 
-def await_end(processes: Iterable[psutil.Process], seconds: float = 10.0) -> None:
+def await_exit(processes: Iterable[psutil.Process], seconds: float = 10.0) -> None:
     """Wait until all processes have exited.
 
     Raises:
@@ -194,7 +194,7 @@ def _deleted(process: psutil.Process) -> str:
     return ""
 
 
-def end_all(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_CLOCK) -> None:
+def kill_servers(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_CLOCK) -> None:
     """Kill every PostgreSQL process that works in a data directory with SIGKILL, and verify that none is left.
 
     Only processes of `user`: the path could be a link to another user's data.
@@ -208,7 +208,7 @@ def end_all(data: Path, user: int, seconds: float = 10.0, clock: Clock = SYSTEM_
     deadline, folder = clock.monotonic() + seconds, _identity(data)
     left: list[int] = []
     with _realtime_priority():
-        while left := list(dropwhile(lambda pid: not _works_in(pid, folder), left)) or _kill_servers(folder, user):
+        while left := list(dropwhile(lambda pid: not _works_in(pid, folder), left)) or _signal_servers(folder, user):
             if clock.monotonic() > deadline:
                 hint = "check the disks: a disk or network file system may hang"
                 raise HaopError(f"process {left[0]} does not exit", hint=hint)
@@ -230,7 +230,7 @@ def _realtime_priority() -> Iterator[None]:
         yield
 
 
-def _kill_servers(folder: tuple[int, int] | None, user: int) -> list[int]:
+def _signal_servers(folder: tuple[int, int] | None, user: int) -> list[int]:
     """Send SIGKILL to the servers in a folder; returns their process IDs. Other programs, like a shell, are spared."""
     return [pid for pid in _pids() if _works_in(pid, folder) and _kill_server(pid, folder, user)]
 
@@ -321,7 +321,7 @@ def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading
     try:
         while not until.is_set():
             for node in watched:
-                if node.look():
+                if node.poll():
                     yield Exit(node.name, time.monotonic(), ENDED)
             for name in watcher.wait(_CHECK_SECONDS):
                 yield Exit(name, time.monotonic(), ENDED)
@@ -352,7 +352,7 @@ class _Node:
         self._files: Sequence[object] | None = None  # their identities at the last check
         self._known: frozenset[int] = frozenset()  # processes that need no further check
 
-    def look(self) -> bool:
+    def poll(self) -> bool:
         """Watch the node's process if it is new; True if a new one has already exited since the last check."""
         own = _watched_identity(str(self._record))
         with self._owner.files():
@@ -396,11 +396,11 @@ class _KernelWatcher:
         return True
 
     def wait(self, seconds: float) -> Sequence[str]:
-        ended = [descriptor for descriptor, _ in self._poll.poll(seconds * 1000)]
-        for descriptor in ended:
+        exited = [descriptor for descriptor, _ in self._poll.poll(seconds * 1000)]
+        for descriptor in exited:
             self._poll.unregister(descriptor)
             os.close(descriptor)
-        return [self._names.pop(descriptor) for descriptor in ended]
+        return [self._names.pop(descriptor) for descriptor in exited]
 
     def close(self) -> None:
         for descriptor in self._names:
@@ -420,9 +420,9 @@ class _PollingWatcher:
     def wait(self, seconds: float) -> Sequence[str]:
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            if ended := [each for each in self._processes if not pids.alive(each[1])]:
-                self._processes = [each for each in self._processes if each not in ended]
-                return [name for name, _ in ended]
+            if exited := [each for each in self._processes if not pids.alive(each[1])]:
+                self._processes = [each for each in self._processes if each not in exited]
+                return [name for name, _ in exited]
             time.sleep(_POLL_SECONDS)
         return ()
 

@@ -1,6 +1,6 @@
 """Runs services as processes of this machine.
 
-Each service has a folder below `.haop/local/`: `data`, the fence marker `data.fence` beside it, `log`, `secrets/`.
+Each service has a folder below `.haop/local/`: `data`, the fence marker `data.fence` next to it, `log`, `secrets/`.
 All nodes share `cluster/`. `.haop/processes/` records the process of each node.
 """
 
@@ -25,7 +25,7 @@ from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
 from haop.system import pids
 from haop.system.privileges import RunAs
-from haop.system.programs import pieces, run, spawn
+from haop.system.programs import run, spawn, stream
 from haop.system.waiting import wait_until
 
 _HOST = "127.0.0.1"
@@ -42,7 +42,7 @@ class LocalRuntime(Runtime):
         self._state = state
         self._stack = stack
         self._folders = LocalFolders(state / "local", spec.local.user)
-        self._seen: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
+        self._pids: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
 
     @cached_property
     def data(self) -> LocalData:
@@ -76,7 +76,7 @@ class LocalRuntime(Runtime):
         """Refuse ports in use, unusable folders, a missing PostgreSQL, and settings that it rejects."""
         preflight.check_length(self._state)
         preflight.check_writable(self._state)
-        preflight.check_reach(self._folders.home, self.run_as)
+        preflight.check_traversable(self._folders.home, self.run_as)
         for node in self._spec.nodes:
             with self.run_as.files():
                 preflight.check_data(self._folders.data(node.name), self._spec.postgres, self._folders.cluster)
@@ -133,8 +133,8 @@ class LocalRuntime(Runtime):
             old = processes.started_with(process, data)
             state = State.PAUSED if pids.paused(process) else State.RUNNING
             return ServiceState(state, fenced, origin=str(old.parents[3]), files_missing=old != data, intruder=intruder)
-        if self._folders.holds(name, _VERSION):
-            needs_rebuild = fence_marker.needs_rebuild(self._folders.word(name))
+        if self._folders.has_file(name, _VERSION):
+            needs_rebuild = fence_marker.needs_rebuild(self._folders.read_marker(name))
             return ServiceState(State.STOPPED, fenced, intruder=intruder, needs_rebuild=needs_rebuild)
         port = next((node.port for node in self._spec.nodes if node.name == name), None)
         holder = processes.port_holder(port) if port else None
@@ -149,7 +149,7 @@ class LocalRuntime(Runtime):
     def _spawn(self, service: Service) -> None:
         argv, environment = self._program(service)
         if service.volume and service.volume.source:
-            self._folders.give(Path(service.volume.source))
+            self._folders.chown_empty(Path(service.volume.source))
         self.data.clear_lock(service.name)
         with self._folders.log_to_append(service.name) as log:
             pid = spawn(argv, log=log, run_as=self.run_as, environment=environment, cwd=Path("/"))
@@ -167,15 +167,15 @@ class LocalRuntime(Runtime):
         )
         return done.stdout
 
-    def run_apart(
-        self, service: Service, arguments: Sequence[str], say: Callable[[str], None], *, node: str | None = None
+    def run_isolated(
+        self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Runs as the servers' user. The network is not isolated here, so the script must not use it."""
         argv, environment = self._program(service)
-        place = self._folders.beside(node or service.name, RESTORED)
-        more = {"HAOP_PLACE": str(place), "HAOP_PASSWORD_FILE": str(place.parent / "secrets/superuser_password")}
-        yield from pieces(
-            (*argv, *arguments), say, run_as=self.run_as, environment={**environment, **more}, cwd=Path("/")
+        target = self._folders.sibling(node or service.name, RESTORED)
+        more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": str(target.parent / "secrets/superuser_password")}
+        yield from stream(
+            (*argv, *arguments), report, run_as=self.run_as, environment={**environment, **more}, cwd=Path("/")
         )
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
@@ -201,7 +201,7 @@ class LocalRuntime(Runtime):
             return
         self.resume(name)
         wait_until(  # an interrupted rewind would leave unusable data
-            lambda: self._folders.word(name) != fence_marker.REWINDING or not self.data.process(name),
+            lambda: self._folders.read_marker(name) != fence_marker.REWINDING or not self.data.process(name),
             deadline=seconds,
             waiting_for=f"the rewind of {name}",
             hint=f"haop logs --node {name}",
@@ -209,7 +209,7 @@ class LocalRuntime(Runtime):
         with suppress(psutil.NoSuchProcess):
             if process.name() == processes.SERVER:
                 process.send_signal(signal.SIGINT)
-                processes.await_end([process], seconds=seconds)
+                processes.await_exit([process], seconds=seconds)
             else:
                 processes.kill(process)  # the node script is still cloning or searching for a primary
         self._await_log(name)
@@ -234,24 +234,24 @@ class LocalRuntime(Runtime):
 
     def frozen(self, name: str) -> bool:
         """Detects SIGSTOP."""
-        if name in self._seen and pids.is_awake(*self._seen[name]):
+        if name in self._pids and pids.is_awake(*self._pids[name]):
             return False
         if process := self.data.process(name):
-            self._seen[name] = process.pid, pids.identity(process.pid)
+            self._pids[name] = process.pid, pids.identity(process.pid)
         return process is not None and processes.all_paused(process)
 
     def psql(self) -> Path | None:
-        """The psql beside the servers' programs; the system's if only the servers' user may run those."""
+        """The psql next to the servers' programs; the system's if only the servers' user may run those."""
         found = self._installed
         if found.run_as and found.run_as.switches:
             return Path(system) if (system := shutil.which("psql")) else None
         return found.bindir / "psql"
 
-    def down(self, *, volumes: bool, say: Callable[[str], None]) -> None:
+    def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """With `volumes`, delete everything below `.haop/local/`; else there is nothing to do."""
         if volumes:
             for name in self._folders.names():
-                say(str(self._folders.home / name))
+                report(str(self._folders.home / name))
             self._folders.clear()
 
     @cached_property
@@ -268,7 +268,7 @@ class LocalRuntime(Runtime):
             if not found.wheel:
                 hint = "make the folder readable for that user"
                 raise Refused(f"user '{self.run_as.name}' cannot run {found.bindir}/postgres", hint=hint) from error
-            return preflight.copied(found, self._state)
+            return preflight.copy_package(found, self._state)
         return found.bindir
 
     def _await_log(self, name: str) -> None:
