@@ -23,7 +23,7 @@ def clients(site):
         assert (clients.lost(), clients.two_primaries()) == (set(), [])
     print(f"longest gap: {clients.longest_gap:.1f} s")
     cluster = site.cluster
-    members = etcd_members.listed(cluster.engine.voters(), cluster.project.tls)
+    members = etcd_members.list_members(cluster.engine.voters(), cluster.project.tls)
     assert {member.endpoint for member in members if member.joined} == {*cluster.engine.voters()}
 
 

@@ -125,7 +125,7 @@ def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
     other = next(node.name for node in shop.project.spec.nodes if node.name != old)
     with served_by_hand(shop, old):
         with pytest.raises(HaopError, match=f"no standby promoted: {old} is fenced, but was started again"):
-            promotions.require(support.streaming(shop).data, shop.project.spec, other)
+            promotions.enforce_fences(support.streaming(shop).data, shop.project.spec, other)
         assert not status.observe(shop).status.fence_broken
     with served_by_hand(shop, old):
         assert failover.execute(shop, None, ignore_event).node == other
