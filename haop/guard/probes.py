@@ -312,7 +312,7 @@ class ProbeConnection:
         try:
             if self._connection is None:
                 self._connection = opened(self._endpoint, self._login, name="haop guard")
-                self._statement = f"PREPARE pulse AS {query('guard/result')}; EXECUTE pulse".encode()
+                self._statement = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
             if not self._waiting:
                 self._connection.pgconn.send_query(self._statement)
                 self._statement, self._waiting = b"EXECUTE pulse", True  # planned once: that is most of the cost

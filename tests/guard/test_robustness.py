@@ -90,7 +90,7 @@ def test_guard_fails_over_despite_internal_errors(shop: Cluster, monkeypatch: py
     monkeypatch.setattr("haop.guard.loop.decide", broken)
     monkeypatch.setattr("haop.guard.probes.try_connect", failing(1, RuntimeError("a bug"), try_connect))
     monkeypatch.setattr(
-        ProbeConnection, "ask", failing(2, OSError(errno.EMFILE, os.strerror(errno.EMFILE)), ProbeConnection.ask)
+        ProbeConnection, "probe", failing(2, OSError(errno.EMFILE, os.strerror(errno.EMFILE)), ProbeConnection.probe)
     )
     monkeypatch.setattr(intent, "begin", failing(9, full, intent.begin))
     patched = Cluster.of(shop.project)
@@ -221,10 +221,10 @@ def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
 
 def test_slow_runtime_does_not_block_rejoin(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The guard inspects a fenced node in every cycle; a slow inspection makes earlier probe results stale."""
-    inspection = Actions.inspect
+    inspect = Actions.inspect
 
     def slowly(*given: Any, **named: Any) -> Inspection:
-        found = inspection(*given, **named)
+        found = inspect(*given, **named)
         time.sleep(2.5)
         return found
 

@@ -650,7 +650,7 @@ class Guard:
         self.world.record = None
 
     def _reinstate(self) -> None:
-        """As Acts.reinstate: the recorded old primary, else the only fenced one, if all other nodes are standbys."""
+        """As Actions.reinstate: the recorded old primary, else the only fenced one, if all other nodes are standbys."""
         world = self.world
         fenced = [node for node in world.nodes.values() if node.fenced and node.data == PRIMARY]
         recorded = [node for node in fenced if world.record and world.record[0] == node.name]
