@@ -46,7 +46,7 @@ def pytest_configure() -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Tests on servers shorten haop's policy waits (haop/timings.py) to a quarter."""
+    """Tests on servers shorten haop's policy waits (`clock.scaled`) to a quarter."""
     as_shipped = item.get_closest_marker("default_timings") or item.get_closest_marker("quick")
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 

@@ -22,12 +22,12 @@ from tests.conftest import Haop
 HOLD_LOCK = """
 import sys
 from pathlib import Path
-from haop.control import lock
+from haop.project import locks
 from haop.system.programs import spawn
 from haop.project import load
 
 project = load(Path(sys.argv[1]))
-with lock.held(project, "up"):
+with locks.held(project, "up"):
     print(spawn(("sleep", "60"), log=Path("/dev/null")), flush=True)
     sys.stdin.read()
 """
@@ -36,13 +36,13 @@ CONTEND_FOR_LOCK = """
 import os, sys
 from pathlib import Path
 from haop.errors import Refused
-from haop.control import lock
+from haop.project import locks
 from haop.project import load
 
 project, inside, entered = load(Path(sys.argv[1])), Path(sys.argv[2]), 0
 for _ in range(300):
     try:
-        with lock.held(project, "up"):
+        with locks.held(project, "up"):
             os.close(os.open(inside, os.O_CREAT | os.O_EXCL))
             inside.unlink()
             entered += 1
@@ -54,11 +54,11 @@ TRY_LOCK = """
 import sys
 from pathlib import Path
 from haop.errors import Refused
-from haop.control import lock
+from haop.project import locks
 from haop.project import load
 
 try:
-    with lock.held(load(Path(sys.argv[1])), "up"):
+    with locks.held(load(Path(sys.argv[1])), "up"):
         print("held")
 except Refused as error:
     print(error.message)
