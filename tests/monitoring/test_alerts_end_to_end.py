@@ -86,7 +86,7 @@ def delivered_alerts(shop: Cluster) -> set[str]:
 def drill_alerts(shop: Cluster) -> Iterator[None]:
     """Provoke the alerts that `haop drill alert` can provoke."""
     for each in (*alerts.ALERT_DRILLS, alerts.TEST):
-        with prometheus.marked_as_drill(shop, each.name), each.broken(shop):
+        with prometheus.marked_as_drill(shop, each.name), each.fault(shop):
             # The guard refreshes expensive metrics after each event, otherwise once a minute.
             record(shop.project, "test", each.name)
             wait_until(lambda: each.alert in delivered_alerts(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
