@@ -13,7 +13,7 @@ from typing import Protocol
 import psutil
 
 from benchmarks.timing import HAOP, succeeds
-from haop.backup.recovery import discard_unplaced
+from haop.backup.recovery import discard_staged_copy
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.postgres.binaries import installation
@@ -33,7 +33,7 @@ from haop.cluster import Cluster
 from haop.system.progress import NO_PROGRESS
 from haop.project import load
 recovery = Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), NO_PROGRESS)
-recovery.beside(sys.argv[2], NO_PROGRESS, "primary", "")
+recovery.stage(sys.argv[2], NO_PROGRESS, "primary", "")
 """
 _BARMAN = """
 [barman]
@@ -116,7 +116,7 @@ class Haop:
         return self._copy
 
     def discard(self) -> None:
-        discard_unplaced(self._cluster, NO_PROGRESS)
+        discard_staged_copy(self._cluster, NO_PROGRESS)
 
 
 class _Peer:

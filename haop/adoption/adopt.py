@@ -11,7 +11,7 @@ from pathlib import Path
 from shlex import quote
 
 from haop.adoption import container, override, plan, record
-from haop.adoption.container import Foreign, foreign
+from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import Adoption, OldContainer, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
@@ -51,7 +51,7 @@ def execute(
         guard_hold.hold(project, "adopt"),
         audited(project, "adopt", node="db1") as outcome,
         _resumable(folder, state),
-        foreign() as docker,
+        connect_client() as docker,
     ):
         outcome.detail = f"{state.container}, volume {state.taken.volume}"
         if not state.prepared:
@@ -85,7 +85,9 @@ def _write(folder: Path, adoption: Adoption) -> Record:
     return state
 
 
-def _prepare(cluster: Cluster, state: Record, docker: Foreign, progress: Progress, passwords: Sequence[str]) -> None:
+def _prepare(
+    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+) -> None:
     """Run every step that can be done, and can fail, while the old server still runs."""
     old, spec = docker.find(state.container), cluster.project.spec
     if not old.running:
@@ -106,24 +108,24 @@ def _create(cluster: Cluster, progress: Progress) -> None:
 
 
 def _set_up_roles(
-    cluster: Cluster, state: Record, docker: Foreign, old: OldContainer, passwords: Sequence[str]
+    cluster: Cluster, state: Record, docker: OldContainerClient, old: OldContainer, passwords: Sequence[str]
 ) -> None:
-    secrets, server = cluster.secrets, docker.ask(old, query("adoption/adopt"))
+    secrets, server = cluster.secrets, docker.query_server(old, query("adoption/adopt"))
     known = plan.known_passwords(old, server, passwords)
     md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
     changes = {name: (False, known[name]) for name in md5}
     changes |= {account.name: (account.made, secrets.values[account.password_key]) for account in state.accounts}
-    docker.give_passwords(old, [(name, made, scram.verifier(text)) for name, (made, text) in changes.items()])
+    docker.set_passwords(old, [(name, made, scram.verifier(text)) for name, (made, text) in changes.items()])
     roles = {
         "owner": (cluster.project.spec.owner, secrets.database_password),
         "replication": (secrets.replication_user, secrets.replication_password),
         "rewind": (secrets.rewind_user, secrets.rewind_password),
         "monitor": (secrets.monitor_user, secrets.monitor_password),
     }
-    docker.make_roles(old, query("roles"), {key: (name, scram.verifier(text)) for key, (name, text) in roles.items()})
+    docker.create_roles(old, query("roles"), {key: (name, scram.verifier(text)) for key, (name, text) in roles.items()})
 
 
-def _take_over(cluster: Cluster, state: Record, docker: Foreign, progress: Progress) -> Record:
+def _take_over(cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress) -> Record:
     """Stop the old container, and start the first node on its data, with the endpoint in its place."""
     spec, taken, compose_override = cluster.project.spec, state.taken, state.override
     is_first = not state.moved

@@ -11,7 +11,7 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.record import NOTE, ComposeProject, Mount, OldContainer, OldServer, Taken
+from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, run_inside, translate_errors
 from haop.docker.volumes import users
@@ -42,7 +42,7 @@ SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles W
 _START_SECONDS = 600.0  # an image may have to be pulled or built
 
 
-class Foreign:
+class OldContainerClient:
     """Docker and SQL operations on a container that haop did not create; they change as little as possible."""
 
     def __init__(self, client: docker.APIClient) -> None:
@@ -98,7 +98,7 @@ class Foreign:
             running=running,
             restart=_policy(host["RestartPolicy"]),
             removed_when_stopped=bool(host["AutoRemove"]),
-            ours=IDENTITY in labels or GUEST in labels,
+            managed_by_haop=IDENTITY in labels or GUEST in labels,
             user=config["User"],
             environment=environment,
             password=self._password(found["Id"], environment) if running else "",
@@ -109,11 +109,11 @@ class Foreign:
             host_network=host["NetworkMode"] == "host",
             limits=_limits(host),
             neighbours=_names(neighbours),
-            dumpers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
-            sharers=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
+            backup_containers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
+            volume_users=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
         )
 
-    def ask(self, old: OldContainer, query: str) -> OldServer:
+    def query_server(self, old: OldContainer, query: str) -> OldServer:
         """Query the container's server.
 
         Raises:
@@ -131,7 +131,7 @@ class Foreign:
         free, *links = disk.splitlines()
         return OldServer.from_rows(answer, [PurePosixPath(link).name for link in links], int(free.split()[3]) * 1024)
 
-    def give_passwords(self, old: OldContainer, roles: Sequence[tuple[str, bool, str]]) -> None:
+    def set_passwords(self, old: OldContainer, roles: Sequence[tuple[str, bool, str]]) -> None:
         """Set passwords of roles in the running server.
 
         Args:
@@ -149,7 +149,7 @@ class Foreign:
             lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
         self._sql(old, "\n".join(lines), variables | _OPTIONS)
 
-    def make_roles(self, old: OldContainer, query: str, roles: Mapping[str, tuple[str, str]]) -> None:
+    def create_roles(self, old: OldContainer, query: str, roles: Mapping[str, tuple[str, str]]) -> None:
         """Create haop's roles in the running server, so that the endpoint can log in as soon as a node runs.
 
         Args:
@@ -208,7 +208,7 @@ class Foreign:
             self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
             self._client.start(container)
 
-    def move(self, container: str, image: str, taken: Taken, cluster: str) -> None:
+    def move(self, container: str, image: str, taken: AdoptedVolume, cluster: str) -> None:
         """Rename the data directory within its volume to the path that the cluster's nodes use.
 
         Raises:
@@ -224,7 +224,7 @@ class Foreign:
             hint = f"docker start {container}, then run haop adopt again" if code == 3 else "run haop adopt again"
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
 
-    def move_back(self, image: str, taken: Taken, slots: Sequence[str]) -> None:
+    def move_back(self, image: str, taken: AdoptedVolume, slots: Sequence[str]) -> None:
         """Restore the former path and settings of a stopped primary's data directory, and drop these slots.
 
         Raises:
@@ -236,7 +236,7 @@ class Foreign:
             kind = Refused if code in {3, 4} else HaopError
             raise kind(f"cannot give back {taken.volume}: {output}", hint="run it again: haop adopt --undo")
 
-    def _in_volume(self, script: str, image: str, taken: Taken, more: Mapping[str, str]) -> tuple[int, str]:
+    def _in_volume(self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
         with translate_errors(f"move the data in {taken.volume}"):
@@ -305,16 +305,16 @@ class Foreign:
         return [each for key, each in listed.items() if key != found["Id"]]
 
     def _volume_users(self, own_id: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
-        taken = Taken.of(mounts, data, 15) if data else None
+        taken = AdoptedVolume.of(mounts, data, 15) if data else None
         others = [c for c in users(self._client, taken.volume) if c["Id"] != own_id] if taken else []
         return tuple(sorted(c["Names"][0].lstrip("/") for c in others))
 
 
 @contextmanager
-def foreign() -> Iterator[Foreign]:
+def connect_client() -> Iterator[OldContainerClient]:
     """Connect to Docker for the duration of the block."""
     with closing(connect()) as client:
-        yield Foreign(client)
+        yield OldContainerClient(client)
 
 
 def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import container
-from haop.adoption.record import OldContainer, OldServer, Override, Taken
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
 from haop.errors import HaopError
 from haop.project import STATE, rendering
 from haop.system import state_file
@@ -34,7 +34,7 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
         folder: the folder of the new haop project.
         cluster: the name of the new cluster.
     """
-    taken, project = Taken.of(old.mounts, server.data, server.major), old.project
+    taken, project = AdoptedVolume.of(old.mounts, server.data, server.major), old.project
     assert taken
     assert project
     assert old.service

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from haop.adoption import container, override, problems, record, rules
-from haop.adoption.container import foreign
+from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, OldContainer, OldServer, Record, Remark, applicable
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
@@ -25,7 +25,7 @@ _FIELD = r"(?:\\.|[^:\\])*"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wishes:
+class AdoptOptions:
     """The command-line options; haop chooses a default for None."""
 
     name: str | None = None
@@ -35,7 +35,7 @@ class Wishes:
     passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
 
 
-def plan(reference: str, base: Path, directory: Path | None, options: Wishes) -> tuple[Path, Adoption | Record]:
+def plan(reference: str, base: Path, directory: Path | None, options: AdoptOptions) -> tuple[Path, Adoption | Record]:
     """The project's folder and the plan, or the record of an adoption that was already started there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
@@ -45,7 +45,7 @@ def plan(reference: str, base: Path, directory: Path | None, options: Wishes) ->
     """
     if not directory and (existing := _existing_in_place_record(reference, base)):
         return existing
-    with foreign() as docker:
+    with connect_client() as docker:
         old = docker.find(reference, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
         in_place = is_here and reference == old.service and not directory
@@ -59,12 +59,12 @@ def plan(reference: str, base: Path, directory: Path | None, options: Wishes) ->
         if (folder / CONFIG).exists():
             return folder, _existing_record(folder, old)
         _refuse(old, problems.of_container(old))
-        server = docker.ask(old, query("adoption/adopt"))
+        server = docker.query_server(old, query("adoption/adopt"))
     check_version()
     config = _config(old) if in_place else {}
     known = known_passwords(old, server, options.passwords)
     reasons = problems.of_server(old, server, options.nodes, known)
-    database = problems.application(old, server, options.database)
+    database = problems.application_database(old, server, options.database)
     if isinstance(database, Remark):
         reasons.append(database)
     elif in_place:
@@ -73,7 +73,7 @@ def plan(reference: str, base: Path, directory: Path | None, options: Wishes) ->
     message = f"the cluster cannot have the name of its Compose project, {name}"
     _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
     assert not isinstance(database, Remark)
-    choices = rules.Wanted(
+    choices = rules.Choices(
         name=name,
         ports=_ports(old, server, options, in_place=in_place),
         in_place=in_place,
@@ -91,7 +91,7 @@ def plan(reference: str, base: Path, directory: Path | None, options: Wishes) ->
 def files(adoption: Adoption) -> dict[str, str]:
     """The files of the new project."""
     rendered = rendering.project(adoption.spec)
-    return {**rendered, ".env": rules.replaced(rendered[".env"], adoption.environment)}
+    return {**rendered, ".env": rules.with_env_values(rendered[".env"], adoption.environment)}
 
 
 def _name(old: OldContainer) -> str:
@@ -109,7 +109,7 @@ def _config(old: OldContainer) -> Mapping[str, Any]:
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
 
 
-def _ports(old: OldContainer, server: OldServer, options: Wishes, *, in_place: bool) -> tuple[int, ...]:
+def _ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, in_place: bool) -> tuple[int, ...]:
     """The port of each node: first the old published one, unless the endpoint gets that; then free ones."""
     published = server.port if old.host_network else old.published.get(server.port, ("", 0))[1]
     inherited = 0 if in_place else published
@@ -187,7 +187,7 @@ def _candidate_passwords(old: OldContainer) -> Iterator[str]:
             yield from (embedded, unquote(embedded))
 
 
-def read(passfile: Path) -> tuple[str, ...]:
+def read_passfile(passfile: Path) -> tuple[str, ...]:
     """The passwords in a file like libpq's `.pgpass`.
 
     Raises:

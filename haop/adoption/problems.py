@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Collection
 from pathlib import PurePosixPath
 
-from haop.adoption.record import OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
+from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark, applicable
 from haop.model.config.spec import POSTGRES_VERSIONS, SQL_NAME
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
@@ -16,7 +16,12 @@ def of_container(old: OldContainer) -> list[Remark]:
     major = old.environment.get("PG_MAJOR", "").split(".")[0]
     official = major.isdigit() and "PGDATA" in old.environment
     fatal = applicable(
-        (old.ours, "ours", "it is already a node of a haop cluster", "run haop status in that cluster's folder"),
+        (
+            old.managed_by_haop,
+            "ours",
+            "it is already a node of a haop cluster",
+            "run haop status in that cluster's folder",
+        ),
         (
             not official,
             "image",
@@ -50,10 +55,10 @@ def of_container(old: OldContainer) -> list[Remark]:
             "start it without `user:` first",
         ),
         (
-            bool(old.sharers),
+            bool(old.volume_users),
             "shared-volume",
-            f"its volume is also in use by {', '.join(old.sharers)}",
-            f"docker stop {' '.join(old.sharers)}",
+            f"its volume is also in use by {', '.join(old.volume_users)}",
+            f"docker stop {' '.join(old.volume_users)}",
         ),
     )
 
@@ -85,7 +90,7 @@ def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collectio
 
 
 def _of_disk(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
-    mount = Taken.of(old.mounts, server.data, server.major)
+    mount = AdoptedVolume.of(old.mounts, server.data, server.major)
     nested = [m.at for m in old.mounts if _below(m.at, server.data) and not m.at.endswith(".conf")]
     needed = (nodes - 1) * (server.bytes + server.bytes // 10 + _SPARE_BYTES)
     return applicable(
@@ -126,7 +131,7 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> l
     postgres = server.role("postgres")
     others = [role for role in server.roles if role.login and role.name not in {old.login, "postgres"}]
     md5 = [role.name for role in others if (role.verifier or "").startswith("md5") and role.name not in known]
-    passwordless = [role.name for role in others if role.verifier is None] if server.lax else []
+    passwordless = [role.name for role in others if role.verifier is None] if server.hba_weak_auth else []
     return applicable(
         (
             bool(postgres and not (postgres.superuser and postgres.login)),
@@ -154,10 +159,10 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
 
     `unknown` are the roles that would get a new password.
     """
-    taken = Taken.of(old.mounts, server.data, server.major)
+    taken = AdoptedVolume.of(old.mounts, server.data, server.major)
     alternative = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
-    lines = ", ".join(f"line {number} ({text})" for number, text in server.trusting)
-    edits = "; ".join(f"{number}s/trust/scram-sha-256/" for number, _ in server.trusting)
+    lines = ", ".join(f"line {number} ({text})" for number, text in server.hba_trust_lines)
+    edits = "; ".join(f"{number}s/trust/scram-sha-256/" for number, _ in server.hba_trust_lines)
     inside, login = f"docker compose exec {old.service}", shlex.quote(old.login)
     fix = (
         f"set a password, and give it to the application: {inside} psql -U {login} -d postgres -c '\\password'",
@@ -166,13 +171,13 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
     )
     return applicable(
         (
-            bool(server.trusting),
+            bool(server.hba_trust_lines),
             "trust",
             f"{server.hba_file} has trust for remote addresses: {lines}",
             "; ".join(fix),
         ),
         (
-            bool(unknown) and not server.trusting,
+            bool(unknown) and not server.hba_trust_lines,
             "unknown-password",
             f"haop needs the password of {' and '.join(unknown)}, and a new one would lock the application out",
             "give it in a file with the line *:*:*:ROLE:PASSWORD: --passfile FILE",
@@ -190,7 +195,7 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
             f"remove that line, and publish its port; {alternative}",
         ),
         (
-            old.is_public and server.restricts,
+            old.is_public and server.hba_restricts,
             "hba-restricts",
             "its port is public, and pg_hba.conf restricts clients by role, database or TLS, which would be lost",
             f"publish the port on 127.0.0.1 only; {alternative}",
@@ -198,7 +203,7 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
     )
 
 
-def application(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
+def application_database(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
     """The application's database, or why it cannot be determined."""
     databases = {database.name: database for database in server.databases}
     others = [name for name in databases if name != "postgres"]

@@ -48,7 +48,7 @@ class OldContainer:
     running: bool
     restart: str
     removed_when_stopped: bool
-    ours: bool
+    managed_by_haop: bool
     user: str
     environment: Mapping[str, str] = field(repr=False)
     password: str = field(repr=False, default="")  # the one that the database was initialised with
@@ -59,8 +59,8 @@ class OldContainer:
     host_network: bool = False
     limits: str = ""
     neighbours: tuple[str, ...] = ()  # running containers on its networks
-    dumpers: tuple[str, ...] = ()  # the neighbours that seem to make backups
-    sharers: tuple[str, ...] = ()  # other running containers that use its volume
+    backup_containers: tuple[str, ...] = ()  # the neighbours that seem to make backups
+    volume_users: tuple[str, ...] = ()  # other running containers that use its volume
 
     @property
     def login(self) -> str:
@@ -82,7 +82,7 @@ class OldRole:
 class OldDatabase:
     name: str
     owner: str
-    sorts_alike: bool  # its collation version matches the image's
+    collation_matches: bool  # its collation version matches the image's
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,10 +103,10 @@ class OldServer:
     receivers: int
     settings: Mapping[str, str]
     rules: tuple[str, ...]
-    lax: bool  # pg_hba.conf admits remote clients with trust, password or md5
-    restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
+    hba_weak_auth: bool  # pg_hba.conf admits remote clients with trust, password or md5
+    hba_restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
     hba_file: str = ""
-    trusting: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
+    hba_trust_lines: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
     sources: tuple[str, ...] = ()  # the addresses that pg_hba.conf admits
     links: tuple[str, ...] = ()  # symbolic links in the data directory
     free_bytes: int = 0  # on the disk for the standbys' volumes
@@ -116,7 +116,7 @@ class OldServer:
         parts = {
             "databases": tuple(OldDatabase(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
-            "trusting": tuple(map(tuple, row["trusting"])),
+            "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
         } | {name: tuple(row[name]) for name in ("tablespaces", "slots", "rules", "sources")}
         return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
 
@@ -130,7 +130,7 @@ class OldServer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Taken:
+class AdoptedVolume:
     """The adopted volume, and the path of the data directory in it before and after the adoption."""
 
     volume: str
@@ -193,7 +193,7 @@ class Adoption:
     """The plan of an adoption."""
 
     container: OldContainer
-    taken: Taken
+    taken: AdoptedVolume
     spec: ClusterSpec
     environment: Mapping[str, str] = field(repr=False)  # values for .env that are not random
     accounts: tuple[Account, ...]
@@ -229,7 +229,7 @@ class Record:
 
     container: str
     id: str
-    taken: Taken
+    taken: AdoptedVolume
     accounts: tuple[Account, ...]
     undo: tuple[str, ...]
     override: Override | None = None  # only for an in-place adoption
@@ -261,7 +261,9 @@ class Record:
         if override := values.get("override"):
             values["override"] = Override(**{**override, "project": ComposeProject(**override["project"])})
         accounts = tuple(Account(**account) for account in values["accounts"])
-        return cls(**{**values, "taken": Taken(**values["taken"]), "accounts": accounts, "undo": tuple(values["undo"])})
+        return cls(
+            **{**values, "taken": AdoptedVolume(**values["taken"]), "accounts": accounts, "undo": tuple(values["undo"])}
+        )
 
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write the record with these steps set, and return it."""
@@ -276,7 +278,7 @@ class Record:
         return found[1] if found else "no"
 
 
-def require_settled(folder: Path) -> None:
+def require_not_interrupted(folder: Path) -> None:
     """Refuse while the cluster does not own the data: other commands' hints would lead to a stale standby.
 
     Raises:

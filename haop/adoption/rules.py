@@ -6,7 +6,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
-from haop.adoption.record import Account, Adoption, OldContainer, OldDatabase, OldServer, Remark, Taken, applicable
+from haop.adoption.record import (
+    Account,
+    AdoptedVolume,
+    Adoption,
+    OldContainer,
+    OldDatabase,
+    OldServer,
+    Remark,
+    applicable,
+)
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import SQL_NAME, ClusterSpec, NodeSpec
@@ -29,7 +38,7 @@ _UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wanted:
+class Choices:
     """The operator's choices, with defaults filled in."""
 
     name: str
@@ -39,7 +48,7 @@ class Wanted:
 
 
 def decide(
-    old: OldContainer, server: OldServer, choices: Wanted, database: OldDatabase, known: Mapping[str, str]
+    old: OldContainer, server: OldServer, choices: Choices, database: OldDatabase, known: Mapping[str, str]
 ) -> Adoption:
     """Plan the adoption of a database for which `problems.py` found nothing.
 
@@ -50,11 +59,11 @@ def decide(
         database: the application's database.
         known: the passwords that haop has found, by role.
     """
-    taken = Taken.of(old.mounts, server.data, server.major)
+    taken = AdoptedVolume.of(old.mounts, server.data, server.major)
     assert taken
     known = _valid_in_env(known)
     owner = _owner(old, server, database, known)
-    parameters, dropped = carried(server, nodes=len(choices.ports))
+    parameters, dropped = carried_settings(server, nodes=len(choices.ports))
     first, *more = choices.ports
     nodes = (NodeSpec("db1", first, taken.volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
@@ -120,7 +129,7 @@ def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
     )
 
 
-def carried(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
+def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
     """Settings for `[postgres.parameters]`, and the names of those that are not carried over."""
     kept, dropped = {}, []
     for name, value in server.settings.items():
@@ -163,10 +172,10 @@ def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
     return names
 
 
-def replaced(text: str, values: Mapping[str, str]) -> str:
+def with_env_values(text: str, values: Mapping[str, str]) -> str:
     r"""The text of a `.env`, with new values for some keys.
 
-    >>> print(replaced("A=1\nB=2\n", {"B": "it's"}), end="")
+    >>> print(with_env_values("A=1\nB=2\n", {"B": "it's"}), end="")
     A=1
     B='it\'s'
     """
@@ -248,7 +257,7 @@ def _access_remarks(
 def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
     """Remarks on the changed address and the old Compose project."""
     address, published = old.published.get(server.port, ("", 0))
-    port = spec.nodes[0].port
+    port, backup_containers = spec.nodes[0].port, ", ".join(old.backup_containers)
     return applicable(
         (
             bool(published) and address not in {"127.0.0.1", "::1"},
@@ -269,9 +278,9 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             f"connect them to network {spec.name}, where db:5432 leads to the primary",
         ),
         (
-            bool(old.dumpers),
+            bool(old.backup_containers),
             "dumps",
-            f"{', '.join(old.dumpers)} seems to back it up, and can no longer reach it as {old.service or old.name}",
+            f"{backup_containers} seems to back it up, and can no longer reach it as {old.service or old.name}",
             "connect it to the new address and check its next dump; or use haop's own backups: [backup] in haop.toml",
         ),
         (
@@ -350,7 +359,7 @@ def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
 def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> list[Remark]:
     """Remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
-    outdated = [database.name for database in server.databases if not database.sorts_alike]
+    outdated = [database.name for database in server.databases if not database.collation_matches]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
     return applicable(
         (

@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.adoption import container, override
-from haop.adoption.container import Foreign, foreign
-from haop.adoption.record import OldContainer, OldServer, Record, Taken
+from haop.adoption.container import OldContainerClient, connect_client
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Record
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
@@ -42,7 +42,7 @@ def plan(cluster: Cluster) -> Record:
         hint = "give the folder its former name"
         raise Refused(f"the Compose project was adopted in {compose_override.project.folder}, and has moved", hint=hint)
     if not state.override:
-        with foreign() as docker:
+        with connect_client() as docker:
             try:
                 docker.find(state.id)
             except Refused as error:
@@ -61,7 +61,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
         HaopError: a step failed; the same command resumes from there.
     """
     root, spec = cluster.project.root, cluster.project.spec
-    with audited(cluster.project, "adopt --undo") as outcome, foreign() as docker:
+    with audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
         outcome.detail = f"{state.container}, volume {state.taken.volume}"
         if not state.released:
             if state.moved:
@@ -78,7 +78,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
                 raise HaopError(error.message, hint=again) from error
         with progress.step(f"start {state.container}"):
             old, server = _start(docker, state)
-        if Taken.of(old.mounts, server.data, server.major) != state.taken:
+        if AdoptedVolume.of(old.mounts, server.data, server.major) != state.taken:
             raise HaopError(
                 f"{old.name} runs, but not on the data in {state.taken.volume}; the standbys are kept",
                 hint=f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
@@ -109,7 +109,7 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
         switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignore_event)
 
 
-def _start(docker: Foreign, state: Record) -> tuple[OldContainer, OldServer]:
+def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, OldServer]:
     if compose_override := state.override:
         override.remove(compose_override)
         files = [file for file in compose_override.project.files if Path(file).exists()]
@@ -127,7 +127,7 @@ def _start(docker: Foreign, state: Record) -> tuple[OldContainer, OldServer]:
                 if compose_override
                 else docker.find(state.id)
             )
-            return old, docker.ask(old, query("adoption/adopt"))
+            return old, docker.query_server(old, query("adoption/adopt"))
         return None
 
     return wait_until(

@@ -37,7 +37,7 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Stretch:
+class WalRun:
     """Consecutive WAL segments, to be read from `start`."""
 
     start: Lsn
@@ -105,7 +105,7 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     Raises:
         Refused: there is no such backup or restore point; the hint lists what can be restored.
     """
-    if not any(each.sound for each in repository.backups):
+    if not any(each.intact for each in repository.backups):
         raise Refused(f"no backup can be restored{_damaged(repository)}", hint="see why: haop backup list")
     title, history, lsn = "the latest state", repository.history, target.lsn
     if target.time:
@@ -123,7 +123,7 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     backups = tuple(
         each
         for each in reversed(repository.backups)
-        if each.sound
+        if each.intact
         and history.has(each.timeline, each.end)
         and (target.time is None or each.ended <= target.time)
         and (lsn is None or each.end <= lsn)
@@ -148,18 +148,20 @@ def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
 
 def _unreachable_error(title: str, repository: Repository) -> Refused:
     """The error for a target that no backup can reach."""
-    standalone = [f"--to-name {each.id}" for each in repository.backups if each.sound and repository.is_alone(each)]
+    standalone = [
+        f"--to-name {each.id}" for each in repository.backups if each.intact and repository.is_standalone(each)
+    ]
     possible = "; ".join([*map(str, repository.ranges), *standalone])
     hint = f"possible: {possible}" if possible else "see why: haop backup list"
     return Refused(f"cannot restore {title}{_damaged(repository)}", hint=hint)
 
 
 def _damaged(repository: Repository) -> str:
-    names = sorted([*repository.unreadable, *(each.id for each in repository.backups if not each.sound)])
+    names = sorted([*repository.unreadable, *(each.id for each in repository.backups if not each.intact)])
     return f"; damaged backups: {', '.join(names)}" if names else ""
 
 
-def stretch(repository: Repository, history: History, start: Lsn) -> Stretch:
+def wal_run(repository: Repository, history: History, start: Lsn) -> WalRun:
     """The segments of a history from `start` up to the first missing one."""
     size, segments, limit = repository.segment_bytes, [], None
     number = repository.number(start)
@@ -172,17 +174,17 @@ def stretch(repository: Repository, history: History, start: Lsn) -> Stretch:
             segments.append((fork.timeline, number))
             limit = fork.at
     has_more = any(each > number for each in repository.numbers(history))
-    return Stretch(start=start, segments=tuple(segments), limit=limit, gap=repository.name(*key) if has_more else None)
+    return WalRun(start=start, segments=tuple(segments), limit=limit, gap=repository.name(*key) if has_more else None)
 
 
-def stretches(repository: Repository, history: History) -> Sequence[Stretch]:
+def wal_runs(repository: Repository, history: History) -> Sequence[WalRun]:
     """All WAL of a history, split at its gaps."""
     numbers = {*repository.numbers(history)}
     firsts = sorted(number for number in numbers if number - 1 not in numbers)
-    return [stretch(repository, history, Lsn(first * repository.segment_bytes)) for first in firsts]
+    return [wal_run(repository, history, Lsn(first * repository.segment_bytes)) for first in firsts]
 
 
-def choose(repository: Repository, path: Route, backup: Backup, wal: Stretch, scan: Scan) -> Choice | None:
+def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, scan: Scan) -> Choice | None:
     """Where a recovery from this backup stops; None if it does not become consistent before the target."""
     reached = scan.later or scan.end
     if reached is None or reached < backup.end or scan.stop is None:
@@ -206,7 +208,7 @@ def choose(repository: Repository, path: Route, backup: Backup, wal: Stretch, sc
     )
 
 
-def rejection_reason(repository: Repository, path: Route, wal: Stretch, scan: Scan) -> str:
+def rejection_reason(repository: Repository, path: Route, wal: WalRun, scan: Scan) -> str:
     """Why `choose` rejected a backup."""
     if scan.later:
         return "it has commits after the target"
@@ -215,7 +217,7 @@ def rejection_reason(repository: Repository, path: Route, wal: Stretch, scan: Sc
     return f"WAL segment {scan.damaged} is damaged" if scan.damaged else f"WAL segment {following} is missing"
 
 
-def _incomplete_reason(repository: Repository, path: Route, wal: Stretch, scan: Scan, reached: Lsn) -> str | None:
+def _incomplete_reason(repository: Repository, path: Route, wal: WalRun, scan: Scan, reached: Lsn) -> str | None:
     """Why the scanned WAL is incomplete; None if there is no sign of that."""
     if scan.damaged:
         return f"WAL segment {scan.damaged} is damaged at {reached}"
@@ -230,7 +232,7 @@ def _incomplete_reason(repository: Repository, path: Route, wal: Stretch, scan: 
     return f"the archived WAL ends at {reached}" if path.lsn or not ends or reached < max(ends) else None
 
 
-def lost_tail_reason(repository: Repository, wal: Stretch, reached: Lsn) -> str | None:
+def lost_tail_reason(repository: Repository, wal: WalRun, reached: Lsn) -> str | None:
     """Evidence that the current history had WAL after the last readable record; None if there is none."""
     if repository.history.timeline < repository.timeline:
         return f"the history file of timeline {repository.timeline} is missing or damaged"

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from haop.backup import choice, repository
-from haop.backup.choice import Stretch
+from haop.backup.choice import WalRun
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Backup, Health, History, Line, Repository
 from haop.backup.service import BackupService, OffsiteStore, started
@@ -30,7 +30,9 @@ def health(cluster: Cluster) -> Health:
     found = repository.parse_health(BackupService.of(cluster).run("health").splitlines())
     if Offsite.name in cluster.project.spec.sidecars:
         return found
-    return replace(found, copied=None, uncopied=None, uncopied_since=None, rival=None)  # from a removed store
+    return replace(
+        found, offsite_synced_at=None, offsite_error=None, offsite_error_since=None, second_writer=None
+    )  # from a removed store
 
 
 def contents(cluster: Cluster) -> Repository:
@@ -38,7 +40,7 @@ def contents(cluster: Cluster) -> Repository:
     service = BackupService.of(cluster, running=False)
     is_running = cluster.runtime.state(Archive.name).state is State.RUNNING
     with started(cluster, Archive.name):
-        return service.read(alone=not is_running)
+        return service.read(nowait=not is_running)
 
 
 def offsite_contents(cluster: Cluster) -> Sequence[Line]:
@@ -66,7 +68,7 @@ def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Se
     """Read every byte of these backups (default: all) and every WAL record. Returns the IDs and the problems."""
     service, problems = BackupService.of(cluster, running=False), []
     with started(cluster, Archive.name):
-        found = service.read(alone=True)
+        found = service.read(nowait=True)
         if not ids:
             ids = [each.id for each in found.backups]
             problems += [f"backup {name}: its file {name}.info is missing or damaged" for name in found.unreadable]
@@ -80,7 +82,7 @@ def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Se
         orphans = (each for each in found.backups if each.id in ids and each.parent not in present)
         problems += [f"backup {each.id}: its parent {each.parent} is missing" for each in orphans]
         with progress.step("verify WAL"):
-            problems += [f"WAL: {problem}" for problem in _verify_wal(service, service.read(alone=True))]
+            problems += [f"WAL: {problem}" for problem in _verify_wal(service, service.read(nowait=True))]
     return ids, problems
 
 
@@ -89,7 +91,7 @@ def _verify_wal(service: BackupService, found: Repository) -> list[str]:
     damaged: dict[str, str] = {}
     problems, seen = list[str](), set[tuple[int, int]]()
     for history in dict.fromkeys([found.history, *(found.history_of(each.left) for each in found.restores)]):
-        for whole in choice.stretches(found, history):
+        for whole in choice.wal_runs(found, history):
             if rest := tuple(each for each in whole.segments if each not in seen):
                 problems += _read_all(service, found, history, _starting_at(found, whole, rest[0][1]), damaged)
             seen |= {*whole.segments}
@@ -99,7 +101,7 @@ def _verify_wal(service: BackupService, found: Repository) -> list[str]:
 
 
 def _read_all(
-    service: BackupService, found: Repository, history: History, wal: Stretch, damaged: dict[str, str]
+    service: BackupService, found: Repository, history: History, wal: WalRun, damaged: dict[str, str]
 ) -> Iterator[str]:
     """Scan the segments, also past damage. Adds to `damaged`, and yields problems about WAL missing at the end."""
     last = wal.segments[-1][1]
@@ -110,7 +112,7 @@ def _read_all(
             return
         wal = _starting_at(found, wal, number + 1)
     needed = any(
-        history.has(each.timeline, each.end) and found.number(each.start) <= last + 1 and not found.is_alone(each)
+        history.has(each.timeline, each.end) and found.number(each.start) <= last + 1 and not found.is_standalone(each)
         for each in found.backups
     )
     if history == found.history and needed:
@@ -120,7 +122,7 @@ def _read_all(
             yield lost
 
 
-def _starting_at(found: Repository, wal: Stretch, number: int) -> Stretch:
+def _starting_at(found: Repository, wal: WalRun, number: int) -> WalRun:
     segments = tuple(each for each in wal.segments if each[1] >= number)
     return replace(wal, start=Lsn(number * found.segment_bytes), segments=segments)
 

@@ -59,7 +59,7 @@ def create(
         reading = _from_store(source, cluster, progress) if offsite else _from_repository(source, cluster, progress)
         with reading as origin:
             recovery = origin.recovery(request)
-            recovery.beside(node, progress, "separate", note_of_new_cluster(recovery))
+            recovery.stage(node, progress, "separate", note_of_new_cluster(recovery))
         restorable(cluster).activate_restored_data(node, node)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
@@ -121,7 +121,7 @@ def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> I
     render.write(cluster.project, {**cluster.stack(), "backup.sh": reader.stack()["backup.sh"]})
     cluster.runtime.create(cluster.services(), progress.step)
     try:
-        yield Origin(replace(BackupService.of(reader, running=False), apart=True), None, progress)
+        yield Origin(replace(BackupService.of(reader, running=False), read_only=True), None, progress)
     finally:
         _remove_sidecars(reader)
 
@@ -139,7 +139,7 @@ def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterat
         reader.runtime.create(services, progress.step)
         reader.runtime.start(services[Archive.name])
         service = BackupService.of(reader)
-        service.read(alone=True)  # wait until the service has initialised the folder
+        service.read(nowait=True)  # wait until the service has initialised the folder
         reader.runtime.start(store.service)
         yield Origin(service, store, progress)
     finally:

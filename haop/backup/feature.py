@@ -8,7 +8,7 @@ from pathlib import Path
 
 from haop.backup import commands, folder
 from haop.backup.config import Archive
-from haop.backup.recovery import discard_unplaced
+from haop.backup.recovery import discard_staged_copy
 from haop.backup.repository import Health
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
@@ -35,7 +35,7 @@ class BackupFeature(Feature):
         folder.check_on_host(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        discard_unplaced(cluster, progress)
+        discard_staged_copy(cluster, progress)
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         return commands.keep_findings(cluster.project.spec)
@@ -98,7 +98,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
     """The findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
     if not found.restorable:
-        soon = scheduled and not found.failed
+        soon = scheduled and not found.backup_error
         yield Finding(
             code="backup-none",
             severity=Severity.INFO if soon else Severity.ERROR,
@@ -106,7 +106,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             message="no backup can be restored to the present" + ("; the first one will be taken now" if soon else ""),
             hint="see it: haop backup list" if soon else "take one: haop backup",
         )
-    if found.anew:
+    if found.reinitialised:
         yield Finding(
             code="backup-anew",
             severity=Severity.WARNING,
@@ -114,31 +114,37 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             message="the backup repository was reinitialised; earlier backups are missing",
             hint="is its disk mounted? if the folder is new on purpose, this ends after a week",
         )
-    if found.failed:
+    if found.backup_error:
         yield Finding(
             code="backup-failed",
             severity=Severity.ERROR,
             node=Archive.name,
-            message=f"the last scheduled backup failed: {found.failed}",
+            message=f"the last scheduled backup failed: {found.backup_error}",
             hint="try again: haop backup",
         )
     # Either can fail alone: WAL may be copied while backups are not.
-    late = any(since and now - since > _MAX_OFFSITE_DELAY for since in (found.copied, found.uncopied_since))
-    if late or (found.uncopied and not found.copied):
-        last = f"the last complete one is {elapsed(found.copied, now)} old" if found.copied else "there has been none"
+    late = any(
+        since and now - since > _MAX_OFFSITE_DELAY for since in (found.offsite_synced_at, found.offsite_error_since)
+    )
+    if late or (found.offsite_error and not found.offsite_synced_at):
+        last = (
+            f"the last complete one is {elapsed(found.offsite_synced_at, now)} old"
+            if found.offsite_synced_at
+            else "there has been none"
+        )
         yield Finding(
             code="offsite-failed",
             severity=Severity.ERROR,
             node="offsite",
-            message=f"the backups are not copied to the offsite store: {found.uncopied or 'no answer'}; {last}",
+            message=f"the backups are not copied to the offsite store: {found.offsite_error or 'no answer'}; {last}",
             hint="see when it began: haop logs --node offsite",
         )
-    if found.untried:
+    if found.test_error:
         yield Finding(
             code="backup-untested",
             severity=Severity.ERROR,
             node=Archive.name,
-            message=f"a backup could not be restored for a test: {found.untried}",
+            message=f"a backup could not be restored for a test: {found.test_error}",
             hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
         )
     if has_primary and found.current and now - found.current > _MAX_ARCHIVE_DELAY:
@@ -176,8 +182,8 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
             message=f"a cluster that was restored from the repository has written to it; that is in displaced/{name}",
             hint="if it was a rehearsal, delete that folder of the repository; for the next one: haop copy",
         )
-    if found.rival and now - found.rival[0] < _SECOND_WRITER_WINDOW:
-        at, line = found.rival
+    if found.second_writer and now - found.second_writer[0] < _SECOND_WRITER_WINDOW:
+        at, line = found.second_writer
         yield Finding(
             code="offsite-second-writer",
             severity=Severity.WARNING,

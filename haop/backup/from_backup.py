@@ -11,7 +11,7 @@ from haop.backup.choice import Target
 from haop.backup.config import Archive, Offsite
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, History, Line, Repository, local_time
-from haop.backup.restore import home, require_hosts, restorable
+from haop.backup.restore import require_hosts, restorable, restore_node
 from haop.backup.service import BackupService, OffsiteStore
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
@@ -72,7 +72,7 @@ class Origin:
             if others := [str(each) for each in found if each.name != line.name]:
                 error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
             raise
-        if line.born and request.line is None and len(repository.living(found)) == 1:
+        if line.restored_at and request.line is None and len(repository.active_lines(found)) == 1:
             recovery.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
         return recovery
 
@@ -87,11 +87,13 @@ class Origin:
         return None
 
     def _local_lines(self) -> Sequence[Line]:
-        own = self._service.read(alone=True)
+        own = self._service.read(nowait=True)
         found = [Line(name=repository.ORIGINAL_LINE, repository=own)]
         for writer in own.health.displaced:
-            other = self._service.displaced(writer).read(alone=True)
-            found.append(Line(name=writer, repository=other, born=other.restores[-1].at if other.restores else None))
+            other = self._service.displaced(writer).read(nowait=True)
+            found.append(
+                Line(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
+            )
         return found
 
     def _choose(self, found: Sequence[Line], request: Request) -> Line:
@@ -103,7 +105,7 @@ class Origin:
             line = next((each for each in found if each.name == request.line), None)
             if line is None:
                 raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
-        elif len(possible := repository.living(found) if self._store else found) > 1:
+        elif len(possible := repository.active_lines(found) if self._store else found) > 1:
             with self._progress.step("read the last commit of each line"):
                 possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
             line = request.ask(possible)
@@ -114,7 +116,7 @@ class Origin:
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
                 "running, and repeat the command there without --line"
             )
-            raise Refused(f"the line {line.name} has a repository of its own: {line.repository.place}", hint=hint)
+            raise Refused(f"the line {line.name} has a repository of its own: {line.repository.folder}", hint=hint)
         return line
 
     def _last_commit_of(self, line: Line) -> datetime | None:
@@ -145,7 +147,7 @@ class Origin:
         content, history = recovery.repository, recovery.route.history
         if history != content.history or recovery.route.lsn:
             return ()
-        found, born = [], None
+        found, restored_at = [], None
         for fork in history.forks:
             if recovery.choice.end < fork.at or not (began := _overlap_start(content, fork)):
                 continue
@@ -153,20 +155,23 @@ class Origin:
             self._fetch(content.name(fork.timeline, first))
             commit = _last_commit(self._service, content, content.history_of(fork.timeline), first)
             # Both ran at the same time if the new timeline has a transaction before the last commit of the old one.
-            if commit and self._service.scan(choice.stretch(content, history, fork.at).arguments(commit)).stop:
-                truncated, born = _up_to_timeline(content, fork.timeline), began
+            if commit and self._service.scan(choice.wal_run(content, history, fork.at).arguments(commit)).stop:
+                truncated, restored_at = _up_to_timeline(content, fork.timeline), began
                 found.append(Line(name=f"{_TIMELINE}{fork.timeline}", repository=truncated, commit=commit))
         if not found:
             return ()
         commit = _last_commit(self._service, content, history, content.number(history.forks[-1].at))
-        return [*found, Line(name=f"{_TIMELINE}{history.timeline}", repository=content, born=born, commit=commit)]
+        return [
+            *found,
+            Line(name=f"{_TIMELINE}{history.timeline}", repository=content, restored_at=restored_at, commit=commit),
+        ]
 
 
 def _overlap_start(content: Repository, fork: Fork) -> datetime | None:
     """When the child timeline was first written, if its parent was written later and no restore abandoned it."""
     own = [each for (timeline, _), each in sorted(content.segments.items()) if timeline == fork.timeline]
     later = [each.written for (timeline, _), each in content.segments.items() if timeline > fork.timeline]
-    if not own or not later or own[-1].aside or any(each.left == fork.timeline for each in content.restores):
+    if not own or not later or own[-1].abandoned or any(each.left == fork.timeline for each in content.restores):
         return None
     return min(later) if own[-1].written >= min(later) else None
 
@@ -201,7 +206,7 @@ def _up_to_timeline(content: Repository, timeline: int) -> Repository:
 
 def _last_commit(service: BackupService, content: Repository, history: History, first: int) -> datetime | None:
     """The time of the last commit in the WAL from segment `first` on."""
-    wal = choice.stretch(content, history, Lsn(first * content.segment_bytes))
+    wal = choice.wal_run(content, history, Lsn(first * content.segment_bytes))
     return service.scan(wal.arguments()).commit
 
 
@@ -216,22 +221,22 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     _require_empty(cluster)
     folder.check(cluster, restoring=True)
     cluster.runtime.check(cluster.settings())
-    node = home(cluster, spec.nodes[0].name)
+    node = restore_node(cluster, spec.nodes[0].name)
     render.write(cluster.project, cluster.stack())
     cluster.runtime.create(cluster.services(), progress.step)
     with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
         cluster.runtime.start(service.service)
-        found = service.read(alone=True)
+        found = service.read(nowait=True)
         if found.receiving:
             hint = "for a rehearsal or for staging, run this in its project: haop copy FOLDER"
-            raise Refused(f"a running cluster writes to {found.place}", hint=hint)
+            raise Refused(f"a running cluster writes to {found.folder}", hint=hint)
         store = OffsiteStore.of(cluster) if found.empty and Offsite.name in spec.sidecars else None
         if store:
             cluster.runtime.start(store.service)
         origin = Origin(service, store, progress)
         with _with_offsite_hint(cluster, offered=store is None):
             recovery = origin.recovery(request)
-            recovery.beside(node, progress, "primary", note_of_new_cluster(recovery))
+            recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
         outcome.detail = recovery.choice.summary
         service.run("restored")
         restorable(cluster).activate_restored_data(node, node)

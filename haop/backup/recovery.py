@@ -25,7 +25,7 @@ _ATTEMPTS = 4  # each waits some seconds for the archive
 class Audit:
     """The result of checking a restored copy."""
 
-    whole: bool  # pg_amcheck found no corrupt index
+    indexes_valid: bool  # pg_amcheck found no corrupt index
     lines: tuple[str, ...]  # the query's result, columns separated by "|"
 
 
@@ -92,7 +92,7 @@ class Recovery:
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
             self._fetch(backup)
-            wal = choice.stretch(self.repository, self.route.history, backup.start)
+            wal = choice.wal_run(self.repository, self.route.history, backup.start)
             scan = self.service.scan(wal.arguments(self.route.time, self.route.lsn, backup.end))
             if found := choice.choose(self.repository, self.route, backup, wal, scan):
                 return replace(found, missing=found.missing or self._archive_lag)
@@ -113,7 +113,7 @@ class Recovery:
         size, found = self.repository.segment_bytes, self.repository
         later = [number for number in found.numbers(self.route.history) if number > found.number(self.choice.end)]
         for number in later:
-            wal = choice.stretch(found, self.route.history, Lsn(number * size))
+            wal = choice.wal_run(found, self.route.history, Lsn(number * size))
             scan = self.service.scan(wal.arguments(self.route.time))
             if scan.stop or scan.later:
                 return scan.stop is None
@@ -169,7 +169,7 @@ class Recovery:
     def _fall_back(self, backup: str, error: HaopError) -> None:
         self._damaged.add(backup)
         self._warn(error.message)
-        if not self.service.apart:
+        if not self.service.read_only:
             with suppress(HaopError):  # verify fails and marks the backup, so that no incremental one builds on it
                 self.service.run("verify", backup)
         self.choice = self._choose()
@@ -180,7 +180,7 @@ class Recovery:
             state, *lines = b"".join(pieces).decode().splitlines()
         return Audit(state == "whole", tuple(lines))
 
-    def beside(self, node: str, progress: Progress, *purpose: str) -> None:
+    def stage(self, node: str, progress: Progress, *purpose: str) -> None:
         """Recover the copy next to a node's data directory, and check it before it replaces that directory.
 
         Raises:
@@ -213,7 +213,7 @@ class Recovery:
         return [*self.warnings, *([f"{missing}: the restore ends before that ({reached})"] if missing else [])]
 
 
-def discard_unplaced(cluster: Cluster, progress: Progress) -> None:
+def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
     """Delete the staged copy that an interrupted command left, once no node needs it any more."""
     record = _staged_marker(cluster)
     node = record.read_text(encoding="utf-8") if record.exists() else ""

@@ -28,6 +28,13 @@ _SECOND = timedelta(seconds=1)  # the time of a file is known to the second
 _SEGMENT_SIZES = {str(2**power) for power in range(20, 31)}
 _BACKUP_FILE = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
 _ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
+# The text fields of `Health`, by the first word of their line in `backup.sh health`.
+_HEALTH_TEXTS = {
+    "failed": "backup_error",
+    "untried": "test_error",
+    "elsewhere": "offsite_backup",
+    "conflict": "conflict",
+}
 
 ORIGINAL_LINE = "original"  # the line of the cluster that was not restored from backups
 _NEVER = datetime.min.replace(tzinfo=UTC)
@@ -119,7 +126,7 @@ class Backup:
     stored_bytes: int | None = None  # None: it is not compressed
     kept: bool = False  # never removed
     drilled: bool = False  # the last backup that a drill restored; never removed
-    sound: bool = True  # no known damage in it or its parents
+    intact: bool = True  # no known damage in it or its parents
 
     @property
     def at(self) -> datetime:
@@ -131,9 +138,9 @@ class Backup:
 class Segment:
     """A WAL segment file."""
 
-    whole: bool
+    complete: bool
     written: datetime
-    aside: bool = False  # in `abandoned/`
+    abandoned: bool = False  # in `abandoned/`
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,18 +175,20 @@ class Health:
     complete: bool = False  # the archive has caught up with the primary
     restorable: bool = True  # a backup can be recovered to the present
     newest: datetime | None = None  # the start of the newest such backup
-    anew: bool = False  # within the last week, although the cluster had an archive before
-    copied: datetime | None = None  # the offsite store is complete up to this time
-    elsewhere: str = ""  # the newest backup in the offsite store
-    uncopied: str | None = None  # why a later offsite copy failed
-    uncopied_since: datetime | None = None
-    untried: str | None = None  # why the last restore test failed
-    failed: str | None = None  # why the last scheduled backup has failed
+    reinitialised: bool = False  # within the last week, although the cluster had an archive before
+    offsite_synced_at: datetime | None = None  # the offsite store is complete up to this time
+    offsite_backup: str = ""  # the newest backup in the offsite store
+    offsite_error: str | None = None  # why a later offsite copy failed
+    offsite_error_since: datetime | None = None
+    test_error: str | None = None  # why the last restore test failed
+    backup_error: str | None = None  # why the last scheduled backup has failed
     free_bytes: int | None = None  # of the disk
     free_share: float | None = None
     conflict: str | None = None  # why this cluster must not write to the repository
     displaced: tuple[str, ...] = ()  # other clusters that wrote to it; their files are in `displaced/`
-    rival: tuple[datetime, str] | None = None  # when another cluster last wrote to the offsite store, and its line
+    second_writer: tuple[datetime, str] | None = (
+        None  # when another cluster last wrote to the offsite store, and its line
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -197,7 +206,7 @@ class Repository:
     highest: int = 1  # no new timeline may get this number or a lower one
     segment_bytes: int = 2**24
     health: Health = field(default_factory=Health)
-    place: str = ""  # its folder
+    folder: str = ""  # the path of the repository
     format: int = FORMAT  # of the script's output
     empty: bool = False  # or still being filled from the offsite store
     receiving: bool = False  # a running cluster writes to it
@@ -240,9 +249,9 @@ class Repository:
 
     def is_usable(self, backup: Backup) -> bool:
         """Whether the backup is undamaged and belongs to the current history."""
-        return backup.sound and self.history.has(backup.timeline, backup.end)
+        return backup.intact and self.history.has(backup.timeline, backup.end)
 
-    def is_alone(self, backup: Backup) -> bool:
+    def is_standalone(self, backup: Backup) -> bool:
         """Whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
@@ -252,14 +261,14 @@ class Repository:
     @property
     def ranges(self) -> tuple[Range, ...]:
         """The restorable periods, the oldest first."""
-        found, stretches = [], [*self._stretches()]
-        for first, last in stretches:
+        found, wal_runs = [], [*self._segment_runs()]
+        for first, last in wal_runs:
             usable = tuple(
                 each
                 for each in self.backups
                 if self.is_usable(each) and first <= self.number(each.start) and self.number(each.end) <= last
             )
-            if not usable or self.is_alone(usable[0]):
+            if not usable or self.is_standalone(usable[0]):
                 continue
             end = self.segments[self.history.timeline_of(last, self.segment_bytes), last].written
             if last == self.numbers(self.history)[-1] and self.health.current:
@@ -267,7 +276,7 @@ class Repository:
             found.append(Range(usable[0].ended, max(end, usable[0].ended), usable))
         return tuple(found)
 
-    def _stretches(self) -> Iterator[tuple[int, int]]:
+    def _segment_runs(self) -> Iterator[tuple[int, int]]:
         """The first and last segment of each run of the current history without a gap or known damage."""
         history, first, last, continues = self.history, None, 0, False
         for number in self.numbers(history):
@@ -279,7 +288,7 @@ class Repository:
                 continues = False
             else:
                 first, last = number if first is None else first, number
-                continues = self.segments[timeline, number].whole
+                continues = self.segments[timeline, number].complete
         if first is not None:
             yield first, last
 
@@ -301,7 +310,7 @@ def parse(lines: Iterable[str]) -> Repository:
                 case ["format", number]:
                     values["format"] = int(number)
                 case ["place", *words]:
-                    values["place"] = " ".join(words)
+                    values["folder"] = " ".join(words)
                 case ["empty" | "receiving" as name, _]:
                     values[name] = True
     size = next((int(text) for text in reversed(texts["segment_size"]) if text in _SEGMENT_SIZES), 2**24)
@@ -309,7 +318,7 @@ def parse(lines: Iterable[str]) -> Repository:
     backups, unreadable = _backups(texts, files, histories.values())
     restored = [each for each in histories.values() if each.restore]
     restores = [*_undone(texts["undone"]), *(each.restore for each in restored if each.restore)]
-    current = [timeline for (timeline, _), each in segments.items() if not each.aside]
+    current = [timeline for (timeline, _), each in segments.items() if not each.abandoned]
     return Repository(
         backups=backups,
         unreadable=unreadable,
@@ -334,22 +343,26 @@ def parse_health(lines: Iterable[str]) -> Health:
             match line.split():
                 case ["current", at, timeline, lsn]:
                     values |= {"current": _parse_time(at), "received": (int(timeline), Lsn.parse(lsn))}
-                case ["current" | "copied" as name, at]:
-                    values[name] = _parse_time(at)
+                case ["current", at]:
+                    values["current"] = _parse_time(at)
+                case ["copied", at]:
+                    values["offsite_synced_at"] = _parse_time(at)
                 case ["free", free, total]:
                     values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
                 case ["restorable", *backup]:
                     values |= {"restorable": bool(backup), "newest": _start_time(backup[0]) if backup else None}
-                case ["anew" | "complete" as name, _]:
-                    values[name] = True
+                case ["anew", _]:
+                    values["reinitialised"] = True
+                case ["complete", _]:
+                    values["complete"] = True
                 case ["uncopied", at, *words]:
-                    values |= {"uncopied": " ".join(words), "uncopied_since": _parse_time(at)}
-                case ["failed" | "untried" | "elsewhere" | "conflict" as name, *words]:
-                    values[name] = " ".join(words)
+                    values |= {"offsite_error": " ".join(words), "offsite_error_since": _parse_time(at)}
+                case [key, *words] if key in _HEALTH_TEXTS:
+                    values[_HEALTH_TEXTS[key]] = " ".join(words)
                 case ["displaced", name]:
                     values["displaced"] = (*values.get("displaced", ()), name)
                 case ["rival", at, name]:
-                    values["rival"] = _parse_time(at), name
+                    values["second_writer"] = _parse_time(at), name
     return Health(**values)
 
 
@@ -383,15 +396,17 @@ class Line:
 
     name: str
     repository: Repository
-    born: datetime | None = None  # when it was restored; None: it is the original
-    alive: datetime | None = None  # when it last wrote
+    restored_at: datetime | None = None  # when it was restored; None: it is the original
+    last_write: datetime | None = None  # when it last wrote
     commit: datetime | None = None  # its last commit, if a scan has found it
 
     def __str__(self) -> str:
-        origin = f"restored from backups at {local_time(self.born)}" if self.born else "the first cluster"
+        origin = f"restored from backups at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
         if self.commit:
             return f"{self.name}: {origin}; last commit at {local_time(self.commit)}"
-        return f"{self.name}: {origin}" + (f"; last written at {local_time(self.alive)}" if self.alive else "")
+        return f"{self.name}: {origin}" + (
+            f"; last written at {local_time(self.last_write)}" if self.last_write else ""
+        )
 
 
 def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
@@ -406,29 +421,41 @@ def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
     for (name, *times), texts in sections:
         content = parse(texts)
         seconds = [int(each) for each in times if each.isdecimal() and len(each) <= 10]
-        born, alive = (datetime.fromtimestamp(each, UTC) for each in seconds) if len(seconds) == 2 else (None, None)
+        restored_at, last_write = (
+            (datetime.fromtimestamp(each, UTC) for each in seconds) if len(seconds) == 2 else (None, None)
+        )
         # A store of format 2 has no file "writer".
-        alive = alive or max((each.written for each in content.segments.values()), default=None)
+        last_write = last_write or max((each.written for each in content.segments.values()), default=None)
         if name != ORIGINAL_LINE:
-            born = born or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+            restored_at = restored_at or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
         if content.segments or content.backups:
-            found.append(Line(name=name, repository=content, born=None if name == ORIGINAL_LINE else born, alive=alive))
-    return sorted(found, key=lambda line: line.born or _NEVER)
+            found.append(
+                Line(
+                    name=name,
+                    repository=content,
+                    restored_at=None if name == ORIGINAL_LINE else restored_at,
+                    last_write=last_write,
+                )
+            )
+    return sorted(found, key=lambda line: line.restored_at or _NEVER)
 
 
-def living(lines: Sequence[Line]) -> Sequence[Line]:
+def active_lines(lines: Sequence[Line]) -> Sequence[Line]:
     """The lines that may be production. A line has ended if another was created after its last write."""
     return [
         line
         for line in lines
-        if not any(other is not line and other.born and other.born >= (line.alive or _NEVER) for other in lines)
+        if not any(
+            other is not line and other.restored_at and other.restored_at >= (line.last_write or _NEVER)
+            for other in lines
+        )
     ] or lines[-1:]
 
 
-def obvious(lines: Sequence[Line]) -> Line | None:
+def likely_production(lines: Sequence[Line]) -> Line | None:
     """The oldest line, if it also has the latest commit: it then outlived the clusters restored from it."""
-    oldest, *others = sorted(lines, key=lambda line: line.born or _NEVER)
-    is_last = oldest.commit and all((other.commit or other.alive or _NEVER) < oldest.commit for other in others)
+    oldest, *others = sorted(lines, key=lambda line: line.restored_at or _NEVER)
+    is_last = oldest.commit and all((other.commit or other.last_write or _NEVER) < oldest.commit for other in others)
     return oldest if is_last else None
 
 
@@ -438,7 +465,10 @@ def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tup
         if length and (match := _SEGMENT.fullmatch(path)):
             key = int(match[2], 16), int(match[3], 16) * (2**32 // size) + int(match[4], 16)
             new, old = Segment(not match[5], written, match[1] != "wal"), found.get(key)
-            if old is None or (not new.aside, new.whole) >= (not old.aside, old.whole):  # as the script prefers them
+            if old is None or (not new.abandoned, new.complete) >= (
+                not old.abandoned,
+                old.complete,
+            ):  # as the script prefers them
                 found[key] = new
     return found
 
@@ -466,14 +496,14 @@ def _backups(
             mark = texts.get(f"backups/{name}.unusable")
             left = _ENDS_AT.match(" ".join(mark or ()))
             unmarked = mark is None or (left is not None and (left[1], Lsn.parse(left[2])) in forks)
-            has_parent = backup.parent is None or (backup.parent in found and found[backup.parent].sound)
+            has_parent = backup.parent is None or (backup.parent in found and found[backup.parent].intact)
             found[name] = replace(
                 backup,
                 id=name,
                 stored_bytes=None if "/PG_VERSION" in sizes else sum(sizes.values()),
                 kept=f"backups/{name}.keep" in texts,
                 drilled=name in texts.get("drilled", ()),
-                sound=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
+                intact=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
             )
     return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))
 

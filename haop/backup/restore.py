@@ -58,7 +58,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
             "takes the same targets"
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
-    node = home(cluster, primary.name)
+    node = restore_node(cluster, primary.name)
     return Plan(Recovery.of_running(cluster, target, progress, accept_loss=accept_loss), node)
 
 
@@ -70,7 +70,7 @@ def require_hosts(cluster: Cluster) -> None:
             raise Refused(f"the state of {node.name} is unknown: {found.remark}", hint=hint)
 
 
-def home(cluster: Cluster, primary: str) -> str:
+def restore_node(cluster: Cluster, primary: str) -> str:
     """The node that gets the restored data: the primary, or with several hosts a node on the backup host.
 
     Raises:
@@ -86,7 +86,7 @@ def home(cluster: Cluster, primary: str) -> str:
     return primary if primary in here else here[0]
 
 
-class Restoring:
+class ClusterRestore:
     """One restore of the whole cluster."""
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
@@ -110,11 +110,11 @@ class Restoring:
             highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
             recovery.repository = replace(recovery.repository, highest=highest)
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
-            recovery.beside(node, progress, "primary", repository.note(before, end, before.writer))
+            recovery.stage(node, progress, "primary", repository.note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
             with guard_hold.hold(cluster.project, "restore"):
                 primary = cluster.engine.observe().primary
-                if not primary or home(cluster, primary.name) != node or primary.server.timeline > highest:
+                if not primary or restore_node(cluster, primary.name) != node or primary.server.timeline > highest:
                     hint = "repeat the command once there is a primary: haop status"
                     raise HaopError("another node is the primary now; nothing was changed", hint=hint)
                 require_hosts(cluster)

@@ -27,7 +27,7 @@ class BackupService:
     cluster: Cluster
     archive: Archive
     service: Service
-    apart: bool = False  # the service does not run, and scripts only read: the repository is another cluster's
+    read_only: bool = False  # the service does not run, and scripts only read: the repository is another cluster's
     subrepository: tuple[str, ...] = ()  # script arguments that select a nested repository
 
     @classmethod
@@ -56,7 +56,7 @@ class BackupService:
             HaopError: the script failed.
         """
         with concise_errors():
-            if self.apart:
+            if self.read_only:
                 return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
             return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
 
@@ -66,21 +66,21 @@ class BackupService:
         """Run the script outside the running service, and yield its output."""
         return self.cluster.runtime.run_isolated(self.service, (*self.subrepository, *arguments), listen, node=node)
 
-    def read(self, *, alone: bool = False) -> Repository:
-        """The repository's contents. Unless `alone`, the script first waits briefly for the primary's newest WAL.
+    def read(self, *, nowait: bool = False) -> Repository:
+        """The repository's contents. Unless `nowait`, the script first waits briefly for the primary's newest WAL.
 
         Raises:
             Refused: the service runs with another folder than `haop.toml` names, or with an older haop's script.
         """
-        arguments = ("state", *(["alone"] if alone else []))
+        arguments = ("state", *(["alone"] if nowait else []))
         found = repository.parse(self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
             if self.cluster.project.spec.hosts:
                 raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
-        if found.place != self.archive.repository and not self.subrepository:
-            raise Refused(f"the backup service still uses {found.place}", hint="apply haop.toml: haop up")
+        if found.folder != self.archive.repository and not self.subrepository:
+            raise Refused(f"the backup service still uses {found.folder}", hint="apply haop.toml: haop up")
         return found
 
     def scan(self, arguments: Sequence[str]) -> Scan:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import psycopg
 from psycopg import sql
 
-from haop.backup.table_manifest import RELATIONS, Item, Manifest, Printed
+from haop.backup.table_manifest import RELATIONS, Item, Manifest, TableDump
 from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres import roles as scram
@@ -102,7 +102,7 @@ def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
             raise HaopError(f"a range type in {manifest.schemas[0]} was renamed during the restore")
 
 
-def fill(endpoint: Endpoint, loader: Loader, dump: Printed) -> Mapping[int, int]:
+def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Mapping[int, int]:
     """Create the new schemas with all their objects, in one transaction. Returns row counts by table key.
 
     Raises:

@@ -84,7 +84,7 @@ class Manifest:
         return sorted({each.schema for each in self.objects})
 
 
-class Printed:
+class TableDump:
     """The restored copy's output: the manifest, the SQL for before and after the load, then each table's rows.
 
     The constructor blocks until the manifest and the SQL have arrived.

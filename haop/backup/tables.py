@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from haop.backup import table_import, table_manifest
 from haop.backup.recovery import Recovery
 from haop.backup.table_import import Loader
-from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Names, Printed
+from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Names, TableDump
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
@@ -39,7 +39,7 @@ class MoveBack:
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class TableSelection:
     """The tables and schemas to restore."""
 
     tables: Sequence[tuple[str, str]]  # schema and name
@@ -51,17 +51,17 @@ class Wish:
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoredTables:
     """The result of a table restore."""
 
     manifest: Manifest
     tables: Sequence[tuple[Item, int]]  # with the number of rows; a partitioned table counts as one
     owner: str
     left_out: Mapping[str, Sequence[str]]
-    way_back: MoveBack
+    move_back: MoveBack
 
 
-def destination(cluster: Cluster, selection: Wish) -> Endpoint:
+def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
     """The endpoint of the primary, after checking that it can take the tables.
 
     Raises:
@@ -80,7 +80,7 @@ def destination(cluster: Cluster, selection: Wish) -> Endpoint:
     return primary.endpoint
 
 
-def execute(cluster: Cluster, recovery: Recovery, selection: Wish, progress: Progress) -> Restored:
+def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, progress: Progress) -> RestoredTables:
     """Recover a temporary copy, and load its tables and their dependencies into a new schema.
 
     Raises:
@@ -104,7 +104,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: Wish, progress: Pro
         progress.step(f"recover {selection}: {recovery.route.title}") as say,
         closing(recovery.run(say, "table", selection.database, new, *request)) as pieces,
     ):
-        dump = Printed(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
+        dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
         with (
             nullcontext(Loader(application, application.user))
             if as_application
@@ -130,7 +130,9 @@ def quoted(name: str, keywords: Collection[str] = ()) -> str:
     return 'U&"{}"'.format("".join(c if c.isprintable() and c != "\\" else f"\\+{ord(c):06X}" for c in doubled))
 
 
-def _finish(endpoint: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[int, int], owner: str) -> Restored:
+def _finish(
+    endpoint: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[int, int], owner: str
+) -> RestoredTables:
     """Prepare the objects for being moved back, and build the result."""
     try:
         with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
@@ -146,7 +148,7 @@ def _finish(endpoint: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[
             f"{each.home}.{each.name}" for each in top_level if table_import.loses_definer(each, owner)
         ],
     }
-    return Restored(
+    return RestoredTables(
         manifest,
         [(each, rows.get(each.key, 0)) for each in top_level if each.kind == "TABLE"],
         owner,

@@ -58,7 +58,7 @@ class _Changed(Exception):
     """The definition of a table has changed since it was listed."""
 
 
-def listed(connection: BoundedConnection, only: Sequence[TableName] | None = None) -> tuple[TableName, ...]:
+def list_tables(connection: BoundedConnection, only: Sequence[TableName] | None = None) -> tuple[TableName, ...]:
     """The tables that contain rows themselves; `only` limits the list. Raises the driver's errors."""
     named = None if only is None else [table.quoted for table in only]
     with connection.cursor(row_factory=class_row(TableName)) as cursor:
@@ -67,12 +67,14 @@ def listed(connection: BoundedConnection, only: Sequence[TableName] | None = Non
 
 def read(connection: BoundedConnection, group: Sequence[TableName], *, contents: bool) -> tuple[Contents, ...]:
     """The number of rows and a checksum, independent of their order, for each table. Raises the driver's errors."""
-    if group[0].calls_users:
+    if group[0].calls_user_functions:
         return (_read_with_copy(connection, group[0], contents=contents),)
-    return tuple(Contents(*row) for _, *row in sorted(connection.execute(reading(group, contents=contents)).fetchall()))
+    return tuple(
+        Contents(*row) for _, *row in sorted(connection.execute(checksum_sql(group, contents=contents)).fetchall())
+    )
 
 
-def reading(group: Sequence[TableName], *, contents: bool) -> sql.Composed:
+def checksum_sql(group: Sequence[TableName], *, contents: bool) -> sql.Composed:
     """The query for each table's index in the group, number of rows and checksum."""
     checksum = 'coalesce(sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)::numeric), 0)::text'
     return sql.SQL(" UNION ALL ").join(
@@ -142,14 +144,14 @@ class TableComparison:
             ConnectionFailed: the primary refuses the connection to this database.
         """
         try:
-            return listed(self._link(self._primary))
+            return list_tables(self._link(self._primary))
         except psycopg.Error as error:
             raise ConnectionFailed(_describe(error)) from error
 
     def readings(self, wanted: Sequence[TableName], report: Callable[[str], None]) -> tuple[Reading, ...]:
         """The contents of each table on every node. Tables that could not be read are tried again after the others."""
         done = self._unread([table for table in wanted if table.unlogged], "unlogged")
-        closed = [table for table in wanted if table.materialized and table.calls_users]
+        closed = [table for table in wanted if table.materialized and table.calls_user_functions]
         done |= self._unread(closed, "its index calls user-defined functions, which haop does not run")
         pending = [table for table in wanted if table not in done]
         for pause in _PAUSES:
@@ -215,7 +217,7 @@ class TableComparison:
             self._locker = self._connect(self._primary, self._admin, "check/locking")
         try:
             self._locker.execute(_schema_lock_sql(group))
-            _require_unchanged(group, listed(self._locker, group))
+            _require_unchanged(group, list_tables(self._locker, group))
             self._locker.execute(_write_lock_sql(group))
             yield
             self._locker.execute("ROLLBACK")
@@ -367,7 +369,7 @@ def _groups(wanted: Sequence[TableName]) -> Iterator[Sequence[TableName]]:
     group: list[TableName] = []
     size = 0
     for table in wanted:
-        alone = table.materialized or table.calls_users
+        alone = table.materialized or table.calls_user_functions
         if group and (alone or len(group) == _MAX_GROUP or size + table.bytes >= _GROUP_BYTES):
             yield group
             group, size = [], 0
@@ -393,7 +395,8 @@ def _schema_lock_sql(group: Sequence[TableName]) -> sql.Composed:
 def _require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) -> None:
     """Raise `_Changed` unless all tables still exist with the same name and kind."""
     kinds = (
-        {(table.oid, table.quoted, table.materialized, table.calls_users) for table in each} for each in (before, now)
+        {(table.oid, table.quoted, table.materialized, table.calls_user_functions) for table in each}
+        for each in (before, now)
     )
     if next(kinds) != next(kinds):
         raise _Changed

@@ -69,7 +69,7 @@ class TableName:
     oid: int = 0  # stays the same when the table is renamed
     materialized: bool = False
     unlogged: bool = False
-    calls_users: bool = False  # an index or statistics of it call functions that no superuser owns
+    calls_user_functions: bool = False  # an index or statistics of it call functions that no superuser owns
     bytes: int = 0  # approximate size
 
 
@@ -100,7 +100,7 @@ class Reading:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Checked:
+class CheckReport:
     """The result of one run of `haop check`."""
 
     at: datetime

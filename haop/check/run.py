@@ -6,7 +6,7 @@ from itertools import chain
 
 from haop.check import application, queries
 from haop.check.compare import TableComparison
-from haop.check.results import Check, Checked, NotRead, Outcome, Reading, judge_role, judge_tables
+from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, judge_role, judge_tables
 from haop.cluster import Cluster, access
 from haop.errors import ConnectionFailed, NoPrimary
 from haop.model.diagnosis import hba_problems
@@ -26,7 +26,7 @@ _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 
 def check(
     cluster: Cluster, progress: Progress, *, contents: bool, url: str | None = None, patience: float = PATIENCE_SECONDS
-) -> Checked:
+) -> CheckReport:
     """Run all checks. Writes one token for each table to the WAL, and creates haop's reading role if it is missing.
 
     Args:
@@ -79,7 +79,7 @@ class _CheckRun:
         self.standbys = {node.name: node.endpoint for node in status.standbys}
         self.down = [node for node in status.nodes if isinstance(node, Unreachable)]
 
-    def run(self) -> Checked:
+    def run(self) -> CheckReport:
         step = self.progress.step
         try:
             databases = queries.databases(self.primary.endpoint, self.admin)
@@ -95,7 +95,7 @@ class _CheckRun:
         for name, allows_connections in databases:
             with step(f"compare the tables of {name} on all nodes, each at one WAL position") as report:
                 checks += self.tables(name, readings, report) if allows_connections else self.closed(name)
-        return Checked(
+        return CheckReport(
             at=self.status.at,
             primary=self.primary.name,
             checks=tuple(checks),

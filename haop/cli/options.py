@@ -61,9 +61,9 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     project = load_project(ctx)
     moved.require_not_moved(project, changing or str(ctx.info_name))
     if project.spec.adopted and ctx.info_name not in {"adopt", "down", "logs", "events"}:
-        from haop.adoption.record import require_settled
+        from haop.adoption.record import require_not_interrupted
 
-        require_settled(project.root)
+        require_not_interrupted(project.root)
     if changing:
         ctx.with_resource(locks.held(project, changing))
         if not guarded:

@@ -104,7 +104,7 @@ def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
         _LOG.debug("%s %s: %s", name, arguments[0], error.message)
 
 
-class Supervision:
+class EndpointSupervisor:
     """Detects dead endpoints for the guard, with exponential backoff."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -113,18 +113,18 @@ class Supervision:
         self._due = {name: 0.0 for name, sidecar in sidecars.items() if isinstance(sidecar, PrimaryEndpoint)}
         self._backoff = dict.fromkeys(self._due, _PROBE_SECONDS)  # doubles while an endpoint keeps dying
 
-    def dead(self, now: float) -> Iterator[str]:
+    def due_for_restart(self, now: float) -> Iterator[str]:
         """The endpoints that are due for a restart."""
         for name in [name for name, due in self._due.items() if due <= now]:
             self._due[name] = now + _PROBE_SECONDS
-            if self.why_dead(name):
+            if self.exit_reason(name):
                 self._due[name] = now + self._backoff[name]
                 self._backoff[name] = min(2 * self._backoff[name], _MAX_BACKOFF_SECONDS)
                 yield name
             else:
                 self._backoff[name] = _PROBE_SECONDS
 
-    def why_dead(self, name: str) -> str | None:
+    def exit_reason(self, name: str) -> str | None:
         """How the endpoint exited; None if it runs, or an operator stopped or removed its container."""
         found = self._cluster.runtime.state(name)
         if found.state in {State.RUNNING, State.PAUSED}:

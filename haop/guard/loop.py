@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop.cluster import Cluster
-from haop.endpoint.feature import Supervision
+from haop.endpoint.feature import EndpointSupervisor
 from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
@@ -60,7 +60,7 @@ class Guard:
         self._lock = lock
         self._problems = Problems()
         self._actions = Actions(cluster, self._problems)
-        self._endpoints = Supervision(cluster)
+        self._endpoints = EndpointSupervisor(cluster)
         self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
         self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
@@ -224,7 +224,7 @@ class Guard:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
         if not primary:
             return
-        for name in self._endpoints.dead(now):
+        for name in self._endpoints.due_for_restart(now):
             self._attempt("restart", partial(self._restart_endpoint, name), name)
         state, unconfirmed = (
             self._probes.sync_state.get(primary.name, ""),
@@ -235,7 +235,7 @@ class Guard:
             self._attempt("sync", partial(self._actions.update_sync_standbys, unconfirmed, silent, now))
 
     def _restart_endpoint(self, name: str) -> None:
-        if why := self._endpoints.why_dead(name):  # a command may have restarted it meanwhile
+        if why := self._endpoints.exit_reason(name):  # a command may have restarted it meanwhile
             self._actions.restart(name, why)
 
     def _finish_rejoin(self, name: str, seconds: float) -> None:

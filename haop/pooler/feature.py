@@ -60,7 +60,7 @@ class PoolerFeature(Feature):
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> Iterator[EventCallback]:
         """Pause the clients during a planned stop; the pooler finds the new primary by itself."""
-        if not (found := Pooled.of(cluster)):
+        if not (found := RunningPooler.of(cluster)):
             yield note
             return
 
@@ -87,7 +87,7 @@ FEATURE = PoolerFeature()
 
 
 @dataclass(frozen=True, slots=True)
-class Pooled:
+class RunningPooler:
     """A running pooler."""
 
     cluster: Cluster
@@ -95,7 +95,7 @@ class Pooled:
     service: Service
 
     @classmethod
-    def of(cls, cluster: Cluster) -> "tuple[Pooled, ...]":
+    def of(cls, cluster: Cluster) -> "tuple[RunningPooler, ...]":
         """The running poolers of a cluster; with several hosts, one per host."""
         runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
         running = [name for name in names if runtime.state(name).state is State.RUNNING]
@@ -138,7 +138,7 @@ def version(cluster: Cluster) -> str:
     """
     if not poolers(cluster.project.spec.sidecars):
         return ""
-    if not (pooled := Pooled.of(cluster)):
+    if not (pooled := RunningPooler.of(cluster)):
         raise HaopError("the pooler does not run")
     return pooled[0].runtime.run_script(pooled[0].service, "version").strip()
 
@@ -166,7 +166,7 @@ def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
     """The rows of SHOW POOLS of each pooler that answers, without the console's, with the added key `pooler`."""
     rows: list[Mapping[str, str]] = []
     with suppress(HaopError):  # reported by a finding
-        for pooled in Pooled.of(cluster):
+        for pooled in RunningPooler.of(cluster):
             table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
             rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
     return tuple(rows)

@@ -47,7 +47,7 @@ class Site:
 class Pages:
     """The results of requests for the list page."""
 
-    asked: int = 0
+    requested: int = 0
     failed: int = 0
     slowest_seconds: float = 0.0
     problem: str | None = None  # of the first failed request
@@ -93,7 +93,7 @@ def start(cluster: Cluster) -> Site:
     try:
         wait_until(lambda: _answers(site), deadline=_START_SECONDS, pause=0.05, waiting_for="the application to answer")
     except BaseException as error:
-        end(site)
+        stop_site(site)
         if isinstance(error, DeadlineExceeded):
             raise HaopError(f"{error.message}; the end of its log: {_log_tail(log)}") from None
         raise
@@ -101,7 +101,7 @@ def start(cluster: Cluster) -> Site:
 
 
 @contextmanager
-def asked(site: Site) -> Iterator[Pages]:
+def requesting_pages(site: Site) -> Iterator[Pages]:
     """Request the list page repeatedly during the block."""
     pages, stop = Pages(), threading.Event()
 
@@ -110,7 +110,7 @@ def asked(site: Site) -> Iterator[Pages]:
             started = time.monotonic()
             problem = _problem(site, _LIST)
             pages.slowest_seconds = max(pages.slowest_seconds, time.monotonic() - started)
-            pages.asked += 1
+            pages.requested += 1
             if problem:
                 pages.failed += 1
                 pages.problem = pages.problem or problem
@@ -124,7 +124,7 @@ def asked(site: Site) -> Iterator[Pages]:
         reader.join()
 
 
-def end(site: Site) -> None:
+def stop_site(site: Site) -> None:
     """Stop the application after it has answered the current requests."""
     pids.send_signal(site.pid, site.process, signal.SIGTERM)
     try:

@@ -125,7 +125,7 @@ def restored_rows(cluster: Cluster, target: Target) -> set[int]:
 def rows_of(recovery: Recovery) -> set[int]:
     """The rows of a recovered copy; its indexes must be intact."""
     found = recovery.audit("shop", "SELECT id FROM public.ledger", lambda _: None)
-    assert found.whole
+    assert found.indexes_valid
     return {*map(int, found.lines)}
 
 

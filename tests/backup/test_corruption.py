@@ -135,7 +135,7 @@ def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
     corrupt_table_file(next(home.glob("base.tar.*")))
     with pytest.raises(HaopError):
         service.run("try")
-    assert f"backup {taken} is damaged" in service.read().health.untried
+    assert f"backup {taken} is damaged" in service.read().health.test_error
     home.with_suffix(".unusable").unlink()  # otherwise the drill picks another backup
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.result is Result.MISSED, report

@@ -118,7 +118,7 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     take_backup(shop)  # an incremental backup, so the restore also needs its parent
     write(shop, 11, 20)
     await_archived(shop)
-    assert sync_offsite(shop).copied
+    assert sync_offsite(shop).offsite_synced_at
     for name, content in store.contents(store_path(shop)).items():
         assert "wal" not in name
         assert not re.search(b"ledger|system_identifier", content)
@@ -134,7 +134,7 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     await_archived(again)
     take_backup(again)
     assert restored_rows(again, Target()) == {*range(1, 22)}
-    assert sync_offsite(again).copied
+    assert sync_offsite(again).offsite_synced_at
 
 
 def lose_all_disks(haop, cluster):
@@ -169,7 +169,7 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     write(again, 31, 31)
     assert restored_rows(again, Target(time=early)) == {*range(1, 11)}
     assert restored_rows(again, Target()) == {*range(1, 32)}
-    assert sync_offsite(again).copied
+    assert sync_offsite(again).offsite_synced_at
 
 
 def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
@@ -247,24 +247,26 @@ def test_emptied_offsite_store_is_refilled(shop, store, haop):
         return [(line["line"], len(line["backups"])) for line in lines]
 
     wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
-    assert sync_offsite(shop).copied, "also after a restart"
+    assert sync_offsite(shop).offsite_synced_at, "also after a restart"
 
 
 def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:
     env = shop.project.root / ".env"
     start_offsite(haop, shop)
     store.fault = 500
-    assert "InternalError" in (sync_offsite(shop, fails=True).uncopied or "")
+    assert "InternalError" in (sync_offsite(shop, fails=True).offsite_error or "")
     write(shop, 50, 50)
     store.fault, store.clock_ahead = None, timedelta(hours=1)
-    assert "RequestTimeTooSkewed" in (sync_offsite(shop, fails=True).uncopied or "")
+    assert "RequestTimeTooSkewed" in (sync_offsite(shop, fails=True).offsite_error or "")
     store.clock_ahead = timedelta()
     right = env.read_text()
     env.write_text(right.replace(KEY, "another"))
-    assert "SignatureDoesNotMatch" in (sync_offsite(Cluster.of(load(shop.project.root)), fails=True).uncopied or "")
+    assert "SignatureDoesNotMatch" in (
+        sync_offsite(Cluster.of(load(shop.project.root)), fails=True).offsite_error or ""
+    )
     env.write_text(right)
     found = sync_offsite(Cluster.of(load(shop.project.root)))
-    assert (found.uncopied, found.copied is not None) == (None, True)
+    assert (found.offsite_error, found.offsite_synced_at is not None) == (None, True)
 
 
 def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
@@ -324,5 +326,5 @@ def test_bucket_of_another_cluster_is_not_modified(shop: Cluster, store: Store, 
     sync_offsite(shop)
     before = store.contents(store_path(shop))
     Path(repository(shop), "system_identifier").write_text("7\n")
-    assert "the backups of another cluster" in (sync_offsite(shop, fails=True).uncopied or "")
+    assert "the backups of another cluster" in (sync_offsite(shop, fails=True).offsite_error or "")
     assert store.contents(store_path(shop)) == before

@@ -90,7 +90,7 @@ class History:
         def recovered(*, accept_loss):
             recovery = Recovery.of_running(self.cluster, Target(time=wanted.time), Quiet(), accept_loss=accept_loss)
             found = recovery.audit("shop", STATE, lambda _: None)
-            assert found.whole
+            assert found.indexes_valid
             return frozenset(found.lines)
 
         try:

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 import pytest
 
 from haop.backup.choice import Target
-from haop.backup.restore import Restoring, plan
+from haop.backup.restore import ClusterRestore, plan
 from haop.cluster import Cluster
 from haop.operations import status
 from haop.operations.up import up
@@ -79,7 +79,7 @@ class InterruptAfterStart(Quiet):
 
 
 def test_interrupted_restore_reports_which_data_are_in_place(shared: Cluster) -> None:
-    restoring = Restoring(shared, plan(shared, Target(), Quiet()))
+    restoring = ClusterRestore(shared, plan(shared, Target(), Quiet()))
     assert restoring.interrupted == "nothing was changed"
     with pytest.raises(KeyboardInterrupt):
         restoring.run(InterruptAfterStart(), lambda _: True)

@@ -75,7 +75,7 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
         cluster = pinned(new_key(folder / "other"))
         try:
             haop("-C", str(cluster.project.root), "up", "--yes")
-            assert "the host has another key than offsite.host_key" in sync_offsite(cluster, fails=True).uncopied
+            assert "the host has another key than offsite.host_key" in sync_offsite(cluster, fails=True).offsite_error
             assert not (folder / "store").exists()
 
             cluster = pinned((folder / "host.pub").read_text().strip())

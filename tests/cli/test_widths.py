@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 from rich.console import Console, RenderableType
 
-from haop.check.results import Check, Checked, Outcome
+from haop.check.results import Check, CheckReport, Outcome
 from haop.cli.output import check, drill
 from haop.cli.output import status as tables
 from haop.drills.catalogue import drills
@@ -79,7 +79,7 @@ def test_check_table_is_not_truncated(width: int) -> None:
         Check(check=name, node="db2", outcome=outcome, evidence=evidence, seconds=0.0123)
         for name, outcome in outcomes.items()
     )
-    text = rendered(width, check.check(spec, Checked(at=NOW, primary="db1", checks=checks)))
+    text = rendered(width, check.check(spec, CheckReport(at=NOW, primary="db1", checks=checks)))
     assert [row[:2] for row in rows(text, "write-refused", "replication-role")] == [
         ["write-refused", "db2"],
         ["replication-role", "db2"],

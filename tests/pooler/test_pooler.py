@@ -16,7 +16,7 @@ from haop.operations import rejoin, switchover
 from haop.operations.up import up
 from haop.pooler import feature
 from haop.pooler.config import Pooler
-from haop.pooler.feature import Pooled
+from haop.pooler.feature import RunningPooler
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -84,7 +84,7 @@ def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, mo
             idle.close()
             return ()
 
-        monkeypatch.setattr(feature, "blocking", ended_already)
+        monkeypatch.setattr(feature, "_long_transactions", ended_already)
         switch_over(shop, force=True)
     assert support.primary_of(shop) != old
 
@@ -147,7 +147,7 @@ def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
 
 def test_pooler_pause_times_out(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
-        for each in Pooled.of(shop):
+        for each in RunningPooler.of(shop):
             each.hold()
         connect(pooler_dsn(shop)).close()  # a new client waits too, with the timeout of `haop dsn`
         await_writes(writers)
@@ -157,7 +157,7 @@ def test_pooler_pause_times_out(shop: Cluster) -> None:
 
 def test_stale_pause_timer_does_not_end_later_pause(shop: Cluster) -> None:
     """The timer survives if the pooler is killed."""
-    first, *_ = Pooled.of(shop)
+    first, *_ = RunningPooler.of(shop)
     assert not first.runtime.run_script(first.service, "hold", "30", "600").strip()
 
     def ask() -> None:

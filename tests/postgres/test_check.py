@@ -229,7 +229,7 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     support.sql(shop, primary, f"CREATE SCHEMA many; {make}", database="shop")
     with connected(shop.runtime.endpoint(primary), replace(shop.accounts.admin, database="shop")) as link:
         link.execute(query("check/pinned"))
-        statement = compare.reading(compare.listed(link), contents=False)
+        statement = compare.checksum_sql(compare.list_tables(link), contents=False)
         plan = [line for (line,) in link.execute(sql.SQL("EXPLAIN ") + statement)]
     assert sum("Seq Scan" in line for line in plan) == 100
     assert not [line for line in plan if "Gather" in line]

@@ -132,7 +132,7 @@ def test_materialized_view_with_user_function_index_is_not_read(shop: Cluster, h
 
 @only_local  # the same statements, whatever runs the server
 def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    listed = compare.listed
+    listed = compare.list_tables
 
     def then_replaced(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
         found = listed(link, only)
@@ -142,7 +142,7 @@ def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: p
         return found
 
     with owner(shop) as attacker:
-        monkeypatch.setattr(compare, "listed", then_replaced)
+        monkeypatch.setattr(compare, "list_tables", then_replaced)
         found = check(shop, Quiet(), contents=True)
         assert "ran as" not in str(found)
         (bait,) = (each for each in found.checks if "bait" in each.evidence)
@@ -153,7 +153,7 @@ def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: p
 
 @only_local  # the same statements, whatever runs the server
 def test_table_renamed_during_check_is_reported(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    listed = compare.listed
+    listed = compare.list_tables
 
     def then_renamed(link: BoundedConnection, only: tuple[TableName, ...] | None = None) -> tuple[TableName, ...]:
         found = listed(link, only)
@@ -162,7 +162,7 @@ def test_table_renamed_during_check_is_reported(shop: Cluster, monkeypatch: pyte
         return found
 
     with owner(shop) as attacker:
-        monkeypatch.setattr(compare, "listed", then_renamed)
+        monkeypatch.setattr(compare, "list_tables", then_renamed)
         (bait,) = (each for each in check(shop, Quiet(), contents=True).checks if "bait" in each.evidence)
         assert bait.outcome is Outcome.NOT_COMPARED
 

@@ -8,9 +8,9 @@ import pytest
 from dotenv import dotenv_values
 
 from haop.adoption import plan
-from haop.adoption.problems import application, in_place, of_container, of_server
-from haop.adoption.record import Mount, OldContainer, OldDatabase, OldRole, OldServer, Taken
-from haop.adoption.rules import Wanted, carried, decide, replaced
+from haop.adoption.problems import application_database, in_place, of_container, of_server
+from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldDatabase, OldRole, OldServer
+from haop.adoption.rules import Choices, carried_settings, decide, with_env_values
 from haop.postgres.roles import matches, verifier
 
 OLD = OldContainer(
@@ -22,7 +22,7 @@ OLD = OldContainer(
     running=True,
     restart="always",
     removed_when_stopped=False,
-    ours=False,
+    managed_by_haop=False,
     user="",
     password="secret",
     environment={"PG_MAJOR": "17", "PGDATA": "/var/lib/postgresql/data", "POSTGRES_USER": "shop"},
@@ -44,7 +44,7 @@ SERVER = OldServer(
     receivers=0,
     settings={},
     rules=(),
-    lax=False,
+    hba_weak_auth=False,
     free_bytes=2**40,
 )
 
@@ -54,11 +54,11 @@ SERVER = OldServer(
     [
         ({"environment": {}}, "image"),
         ({"environment": {"PG_MAJOR": "14", "PGDATA": "/x"}}, "version"),
-        ({"ours": True}, "ours"),
+        ({"managed_by_haop": True}, "ours"),
         ({"running": False}, "stopped"),
         ({"removed_when_stopped": True}, "auto-remove"),
         ({"user": "1000"}, "user"),
-        ({"sharers": ("backup",)}, "shared-volume"),
+        ({"volume_users": ("backup",)}, "shared-volume"),
     ],
 )
 def test_containers_that_cannot_be_adopted(change: dict[str, Any], code: str) -> None:
@@ -79,7 +79,7 @@ def test_containers_that_cannot_be_adopted(change: dict[str, Any], code: str) ->
         ({"databases": (OldDatabase("shop", "shop", True),)}, "no-postgres"),
         ({"roles": (OldRole("postgres", True, False, None),)}, "postgres-role"),
         ({"roles": (*SERVER.roles, OldRole("legacy", True, False, "md5" + "0" * 32))}, "md5"),
-        ({"lax": True, "roles": (*SERVER.roles, OldRole("open", True, False, None))}, "no-password"),
+        ({"hba_weak_auth": True, "roles": (*SERVER.roles, OldRole("open", True, False, None))}, "no-password"),
     ],
 )
 def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> None:
@@ -99,23 +99,23 @@ def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> 
 def test_data_directory_is_moved_out_of_the_old_pgdata(
     mount: str, data: str, major: int, before: str, after: str
 ) -> None:
-    taken = Taken.of([Mount("v", "/var"), Mount("data", mount)], data, major)
-    assert taken == Taken(volume="data", mount=mount, before=before, after=after)
+    taken = AdoptedVolume.of([Mount("v", "/var"), Mount("data", mount)], data, major)
+    assert taken == AdoptedVolume(volume="data", mount=mount, before=before, after=after)
 
 
 def test_application_database_is_detected_or_must_be_named() -> None:
     several = replace(SERVER, databases=(*SERVER.databases, OldDatabase("reports", "shop", True)))
     only = replace(SERVER, databases=(SERVER.databases[0],))
     other_login = replace(OLD, environment={**OLD.environment, "POSTGRES_USER": "admin"})
-    assert application(OLD, several, None) == SERVER.databases[1]
-    assert application(other_login, SERVER, None) == SERVER.databases[1]
-    assert application(other_login, several, "reports") == several.databases[2]
-    assert application(other_login, only, None) == SERVER.databases[0]
+    assert application_database(OLD, several, None) == SERVER.databases[1]
+    assert application_database(other_login, SERVER, None) == SERVER.databases[1]
+    assert application_database(other_login, several, "reports") == several.databases[2]
+    assert application_database(other_login, only, None) == SERVER.databases[0]
     for server, wanted, message in (
         (several, None, "several"),
         (several, "x", "no database x"),
     ):
-        found = application(other_login, server, wanted)
+        found = application_database(other_login, server, wanted)
         assert not isinstance(found, OldDatabase)
         assert message in found.message
 
@@ -131,7 +131,7 @@ def test_settings_are_carried_over_unless_haop_decides_them() -> None:
         "password_encryption": "md5",
         "listen_addresses": "*",
     }
-    kept, dropped = carried(replace(SERVER, settings=settings), nodes=3)
+    kept, dropped = carried_settings(replace(SERVER, settings=settings), nodes=3)
     assert kept == {
         "work_mem": "8MB",
         "timezone": "UTC",
@@ -188,7 +188,7 @@ def test_passwords_are_kept_or_generated_per_role(
     server = replace(
         SERVER, databases=(SERVER.databases[0], database), roles=(OldRole(login, True, True, verifier("secret")),)
     )
-    found = decide(old, server, Wanted(name="ha", ports=(5432, 5433)), database, {login: "secret"} if known else {})
+    found = decide(old, server, Choices(name="ha", ports=(5432, 5433)), database, {login: "secret"} if known else {})
     assert set(found.environment) == environment
     assert [account.name for account in found.accounts] == accounts
     assert {remark.code for remark in found.remarks} == codes | {"port", "old-stack", "checksums-off"}
@@ -198,10 +198,10 @@ def test_passwords_are_kept_or_generated_per_role(
 @pytest.mark.parametrize(
     ("container", "server", "unknown", "code"),
     [
-        ({}, {"trusting": ((128, "host all all all trust"),)}, ["shop"], "trust"),
+        ({}, {"hba_trust_lines": ((128, "host all all all trust"),)}, ["shop"], "trust"),
         ({}, {}, ["shop"], "unknown-password"),
         ({"mounts": (Mount("a" * 64, SERVER.data, anonymous=True),)}, {}, [], "unnamed-volume"),
-        ({"is_public": True}, {"restricts": True}, [], "hba-restricts"),
+        ({"is_public": True}, {"hba_restricts": True}, [], "hba-restricts"),
     ],
 )
 def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
@@ -219,7 +219,7 @@ def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
     ],
 )
 def test_endpoint_allows_only_previously_allowed_networks(public, sources, allow):
-    wanted = Wanted(name="ha", ports=(1, 2), in_place=True)
+    wanted = Choices(name="ha", ports=(1, 2), in_place=True)
     found = decide(replace(OLD, is_public=public), replace(SERVER, sources=sources), wanted, SERVER.databases[1], {})
     assert (found.spec.endpoint.port, found.spec.endpoint.allow) == (5432, allow)
 
@@ -235,20 +235,20 @@ def test_a_password_is_found_in_the_variables_of_the_project(variable):
 
 @pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])
 def test_env_file_round_trips_special_passwords(password):
-    text = replaced("A=1\nB=2\nC='3'\n", {"B": password})
+    text = with_env_values("A=1\nB=2\nC='3'\n", {"B": password})
     assert dotenv_values(stream=StringIO(text), interpolate=False) == {"A": "1", "B": password, "C": "3"}
 
 
 def test_container_that_runs_pg_dump_is_reported() -> None:
-    old = replace(OLD, neighbours=("web", "cron"), dumpers=("cron",))
-    found = decide(old, SERVER, Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
+    old = replace(OLD, neighbours=("web", "cron"), backup_containers=("cron",))
+    found = decide(old, SERVER, Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
     (remark,) = [remark for remark in found.remarks if remark.code == "dumps"]
     assert remark.message.startswith("cron seems to back it up")
 
 
 def test_role_names_avoid_existing_roles() -> None:
     roles = tuple(OldRole(name, True, False, None) for name in ("shop", "monitor", "replicator", "haop_replicator"))
-    found = decide(OLD, replace(SERVER, roles=roles), Wanted(name="ha", ports=(1, 2)), SERVER.databases[1], {})
+    found = decide(OLD, replace(SERVER, roles=roles), Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {})
     assert found.environment == {"MONITOR_USER": "haop_monitor", "REPLICATION_USER": "haop2_replicator"}
 
 

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from haop.backup.choice import Scan, Target, choose, route, stretch
+from haop.backup.choice import Scan, Target, choose, route, wal_run
 from haop.backup.feature import assess
-from haop.backup.repository import Line, Repository, living, obvious, parse, parse_health
+from haop.backup.repository import Line, Repository, active_lines, likely_production, parse, parse_health
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.finding import Severity
@@ -158,7 +158,7 @@ def test_missing_or_damaged_wal_before_the_target_is_reported(target, backup, sc
     found = repository(more)
     chosen = restore_route(found, target)
     used = chosen.backups[backup]
-    made = choose(found, chosen, used, stretch(found, chosen.history, used.start), replace(scan, stop=used.end))
+    made = choose(found, chosen, used, wal_run(found, chosen.history, used.start), replace(scan, stop=used.end))
     assert made.missing == missing or missing in made.missing
 
 
@@ -168,7 +168,7 @@ def test_timeline_abandoned_by_a_restore_needs_all_its_wal(reached, missing):
     chosen = restore_route(found, at(10))
     used = chosen.backups[0]
     scan = Scan(stop=used.end, end=reached)
-    assert choose(found, chosen, used, stretch(found, chosen.history, used.start), scan).missing == missing
+    assert choose(found, chosen, used, wal_run(found, chosen.history, used.start), scan).missing == missing
 
 
 @pytest.mark.parametrize("text", ["", "0", "1677"])
@@ -179,7 +179,7 @@ def test_a_damaged_segment_size_is_ignored(text):
 def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_of_the_fork():
     found = repository()
     chosen = restore_route(found, at(4))
-    wal = stretch(found, chosen.history, chosen.backups[0].start)
+    wal = wal_run(found, chosen.history, chosen.backups[0].start)
     assert wal.arguments()[5:] == ["1:2:3", "2:4:4"]
     made = choose(found, chosen, chosen.backups[0], wal, Scan(stop=Lsn(4 * SIZE + 50), later=Lsn(4 * SIZE + 200)))
     assert (made.timeline, made.fork) == (1, "000000020000000000000004:100")
@@ -189,12 +189,12 @@ def test_a_backup_whose_own_wal_is_incomplete_is_useless():
     found = repository()
     chosen = restore_route(found, Target())
     used = chosen.backups[0]
-    assert choose(found, chosen, used, stretch(found, chosen.history, used.start), Scan(end=used.start)) is None
+    assert choose(found, chosen, used, wal_run(found, chosen.history, used.start), Scan(end=used.start)) is None
 
 
-def line(name, born, alive, commit=None):
-    born, alive, commit = (hour and NOW + timedelta(hours=hour) for hour in (born, alive, commit))
-    return Line(name=name, repository=Repository(), born=born, alive=alive, commit=commit)
+def line(name, restored_at, alive, commit=None):
+    restored_at, alive, commit = (hour and NOW + timedelta(hours=hour) for hour in (restored_at, alive, commit))
+    return Line(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, commit=commit)
 
 
 @pytest.mark.parametrize(
@@ -211,8 +211,8 @@ def line(name, born, alive, commit=None):
     ],
 )
 def test_concurrent_lines_are_ambiguous_unless_the_older_has_the_last_commit(found, alive, chosen):
-    assert [each.name for each in living(found)] == alive
-    assert getattr(obvious(living(found)), "name", None) == chosen
+    assert [each.name for each in active_lines(found)] == alive
+    assert getattr(likely_production(active_lines(found)), "name", None) == chosen
 
 
 def test_archive_health_gives_backup_findings() -> None:

@@ -5,7 +5,7 @@ import pytest
 from haop.check.results import (
     Answer,
     Check,
-    Checked,
+    CheckReport,
     Contents,
     NotRead,
     Outcome,
@@ -80,7 +80,7 @@ def test_every_difference_is_a_row_and_the_rest_is_counted() -> None:
 )
 def test_a_difference_outweighs_what_could_not_be_compared(outcomes: tuple[Outcome, ...], gravest: Outcome) -> None:
     checks = tuple(Check(check="rows", node="db2", outcome=outcome, evidence="") for outcome in outcomes)
-    assert Checked(at=NOW, primary="db1", checks=checks).outcome is gravest
+    assert CheckReport(at=NOW, primary="db1", checks=checks).outcome is gravest
 
 
 def test_role_with_only_replication_is_ok() -> None:

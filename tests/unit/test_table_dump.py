@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from haop.backup.table_manifest import Printed
+from haop.backup.table_manifest import TableDump
 from haop.errors import HaopError
 
 KEYS = ("objects", "needs", "loads", "sequences", "extensions", "reused", "used_schemas", "authors", "left_out")
@@ -13,7 +13,7 @@ TEXT = json.dumps({key: [] for key in KEYS}).encode() + b"\n3 2\nab\ncd" + b"".j
 
 
 def read(text: bytes, size: int) -> list[bytes]:
-    printed = Printed(text[at : at + size] for at in range(0, len(text), size))
+    printed = TableDump(text[at : at + size] for at in range(0, len(text), size))
     found = [printed.before, printed.after, *(b"".join(printed.rows()) for _ in TABLES)]
     printed.finish()
     return found

@@ -11,7 +11,7 @@ SELECT json_build_object(
     'bytes', (SELECT sum(pg_database_size(oid)) FROM pg_database) + (SELECT coalesce(sum(size), 0) FROM pg_ls_waldir()),
     'databases', (SELECT json_agg(json_build_object(
             'name', datname, 'owner', pg_get_userbyid(datdba),
-            'sorts_alike', datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid))
+            'collation_matches', datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid))
             ORDER BY datname)
         FROM pg_database WHERE datname NOT IN ('template0', 'template1')),
     'roles', (SELECT json_agg(json_build_object(
@@ -38,14 +38,14 @@ SELECT json_build_object(
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'
             AND NOT (type = 'host' AND database = '{all}' AND user_name = '{all}' AND address = 'all'
                 AND auth_method = 'scram-sha-256')),
-    'restricts', (SELECT coalesce(bool_or(auth_method NOT IN ('trust', 'password', 'md5', 'scram-sha-256')), false)
+    'hba_restricts', (SELECT coalesce(bool_or(auth_method NOT IN ('trust', 'password', 'md5', 'scram-sha-256')), false)
             OR NOT coalesce(bool_and(EXISTS (SELECT FROM pg_hba_file_rules AS wide
                 WHERE (wide.type, wide.database, wide.user_name) = ('host', '{all}', '{all}') AND (wide.address = 'all'
                     OR (wide.address, wide.netmask) IS NOT DISTINCT FROM (rule.address, rule.netmask)))), true)
         FROM pg_hba_file_rules AS rule
         WHERE type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
     'hba_file', current_setting('hba_file'),
-    'trusting', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
+    'hba_trust_lines', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
             type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method))
             ORDER BY line_number), '[]')
         FROM pg_hba_file_rules
@@ -53,6 +53,6 @@ SELECT json_build_object(
     'sources', (SELECT coalesce(json_agg(DISTINCT concat_ws('/', address, netmask)), '[]')
         FROM pg_hba_file_rules
         WHERE auth_method <> 'reject' AND type <> 'local'),
-    'lax', (SELECT coalesce(bool_or(auth_method IN ('trust', 'password', 'md5')), false)
+    'hba_weak_auth', (SELECT coalesce(bool_or(auth_method IN ('trust', 'password', 'md5')), false)
         FROM pg_hba_file_rules
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'))

@@ -1,5 +1,5 @@
 -- Which tables contain rows themselves? Ordinary tables, partitions and populated materialized views; all or only the
--- named ones; without system tables and temporary tables. PostgreSQL 15 and newer. calls_users: an index or statistics
+-- named ones; without system tables and temporary tables. PostgreSQL 15 and newer. calls_user_functions: an index or statistics
 -- object of the table calls a user-defined function. Planning a query could then run that function with the reader's
 -- rights (eval_const_expressions of clauses.c, called by plancat.c). Built-in functions have no entries in pg_depend.
 WITH calling AS MATERIALIZED (
@@ -16,7 +16,7 @@ SELECT
     class.oid::bigint AS oid,
     class.relkind = 'm' AS materialized,
     class.relpersistence = 'u' AS unlogged,
-    EXISTS (SELECT FROM calling WHERE relation = class.oid) AS calls_users,
+    EXISTS (SELECT FROM calling WHERE relation = class.oid) AS calls_user_functions,
     coalesce(pg_relation_size(class.oid), 0) AS bytes
 FROM pg_class AS class
 JOIN pg_namespace AS namespace ON namespace.oid = class.relnamespace

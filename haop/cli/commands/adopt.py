@@ -73,8 +73,10 @@ def adopt(
     from haop.model.finding import Severity
 
     become_owner((folder(ctx) / (directory or "")).resolve())
-    passwords = planning.read(passfile) if passfile else ()
-    options = planning.Wishes(name=name, nodes=nodes, first_port=first_port, database=database, passwords=passwords)
+    passwords = planning.read_passfile(passfile) if passfile else ()
+    options = planning.AdoptOptions(
+        name=name, nodes=nodes, first_port=first_port, database=database, passwords=passwords
+    )
     root, plan = planning.plan(container, folder(ctx), directory, options)
     if not as_json:
         for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):

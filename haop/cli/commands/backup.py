@@ -76,7 +76,7 @@ def list_backups(
     lines = commands.offsite_contents(cluster)
     if as_json:
         documents = [
-            {"line": each.name, "born": each.born and each.born.isoformat(), **_document(each.repository)}
+            {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
             for each in lines
         ]
         print_json({"schema": "haop.offsite/1", "lines": documents})
@@ -101,7 +101,7 @@ def _document(repository: "Repository") -> dict[str, object]:
                 "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
                 "kept": each.kept,
                 "drilled": each.drilled,
-                "later_wal": not repository.is_alone(each),
+                "later_wal": not repository.is_standalone(each),
                 "usable": repository.is_usable(each),
             }
             for each in repository.backups
@@ -137,7 +137,7 @@ def _print_table(repository: "Repository") -> None:
     for period in repository.ranges:
         OUT.print(f"can be restored: {period}", soft_wrap=True)
     for each in repository.backups:
-        if each.sound and repository.is_alone(each):
+        if each.intact and repository.is_standalone(each):
             OUT.print(f"can be restored, without the WAL after it: --to-name {each.id}", soft_wrap=True)
     for point in repository.points:
         OUT.print(f"restore point {point.name}: {local_time(point.at)}", soft_wrap=True)
@@ -145,8 +145,8 @@ def _print_table(repository: "Repository") -> None:
 
 def _state(repository: "Repository", backup: "Backup") -> str:
     marks = {
-        "unusable": not backup.sound,
-        "undone by a restore": backup.sound and not repository.is_usable(backup),
+        "unusable": not backup.intact,
+        "undone by a restore": backup.intact and not repository.is_usable(backup),
         "kept": backup.kept,
         "kept: last drill": backup.drilled and not backup.kept,
     }
@@ -159,12 +159,14 @@ def _print_state(repository: "Repository") -> None:
 
     if repository.empty:
         OUT.print(
-            f"{repository.place} is empty; if there is an offsite store: haop backup list --offsite", soft_wrap=True
+            f"{repository.folder} is empty; if there is an offsite store: haop backup list --offsite", soft_wrap=True
         )
     elif not repository.ranges:
         OUT.print("nothing can be restored yet; to take a backup now: haop backup", soft_wrap=True)
-    if copied := repository.health.copied:
-        newest = f"backups until {repository.health.elsewhere}" if repository.health.elsewhere else "no backup yet"
+    if copied := repository.health.offsite_synced_at:
+        newest = (
+            f"backups until {repository.health.offsite_backup}" if repository.health.offsite_backup else "no backup yet"
+        )
         OUT.print(f"in the offsite store: {newest}, WAL until {local_time(copied)}", soft_wrap=True)
 
 

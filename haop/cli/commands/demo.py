@@ -135,23 +135,23 @@ def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *,
         site = demo_web.start(cluster)
     OUT.print(f"{site.url}live/ shows which node answers each query")
     try:
-        with demo_web.asked(site) as pages:
+        with demo_web.requesting_pages(site) as pages:
             yield
     finally:
         if keep:
             add_cleanup(0, f"kill {site.pid}")
         else:
-            demo_web.end(site)
+            demo_web.stop_site(site)
         _print_summary(pages)
     if pages.failed:
-        raise Degraded(f"{pages.failed} of {pages.asked} page requests failed; the first: {pages.problem}")
+        raise Degraded(f"{pages.failed} of {pages.requested} page requests failed; the first: {pages.problem}")
 
 
 def _print_summary(pages: "Pages") -> None:
     from haop.cli.output.console import OUT
 
     OUT.print(
-        f"\n{pages.asked} page requests during the drill; {pages.failed} failed, the slowest took "
+        f"\n{pages.requested} page requests during the drill; {pages.failed} failed, the slowest took "
         f"{pages.slowest_seconds:.2f} s"
     )
 

@@ -10,7 +10,7 @@ from haop.errors import HaopError
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from haop.check.results import Checked
+    from haop.check.results import CheckReport
     from haop.doctor.examination import Examination, FixResult
     from haop.doctor.fixes import Fix
     from haop.model.config.spec import ClusterSpec
@@ -139,7 +139,7 @@ def doctor(
     raise typer.Exit(doctor_report.exit_code(examination))
 
 
-def _show(spec: "ClusterSpec", checked: "Checked", *, as_json: bool) -> None:
+def _show(spec: "ClusterSpec", checked: "CheckReport", *, as_json: bool) -> None:
     """Print the result; exit with its code."""
     from haop.check.results import Outcome
     from haop.cli.output import check as check_table

@@ -21,7 +21,7 @@ from haop.cli.options import DryRunOption, JsonOption, YesOption, confirm_name, 
 
 if TYPE_CHECKING:
     from haop.backup.choice import Target
-    from haop.backup.tables import Restored, Wish
+    from haop.backup.tables import RestoredTables, TableSelection
     from haop.cluster import Cluster
 
 _PART = re.compile(r'"((?:[^"]|"")+)"|([^".\s]+)')
@@ -161,7 +161,7 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
     if not yes:
         ERR.print(f"{str(plan)[0].upper()}{str(plan)[1:]}.", soft_wrap=True)
         confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
-    restoring = operation.Restoring(cluster, plan)
+    restoring = operation.ClusterRestore(cluster, plan)
     try:
         assessment = restoring.run(Steps(), consent(yes=yes))
     except KeyboardInterrupt:
@@ -173,13 +173,15 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
     show_started(cluster, assessment, as_json=False)  # its exit code is that of the status
 
 
-def _parse_selection(tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str) -> "Wish":
+def _parse_selection(
+    tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str
+) -> "TableSelection":
     """The tables and schemas that these options select; `default` is the application's database.
 
     Raises:
         Refused: nothing is named, a name is invalid, or a schema is a system schema.
     """
-    from haop.backup.tables import Wish
+    from haop.backup.tables import TableSelection
     from haop.errors import Refused
 
     if not tables and not schemas:
@@ -187,7 +189,7 @@ def _parse_selection(tables: Sequence[str], schemas: Sequence[str], database: st
     for text in (*tables, *schemas, default if database is None else database):
         if not text or re.search("[\0\ud800-\udfff]", text):
             raise Refused(f"{text!r} is no name", hint="a name is not empty, and is valid UTF-8")
-    selection = Wish(
+    selection = TableSelection(
         [*dict.fromkeys(map(_parse_table_name, tables))],
         [*dict.fromkeys(map(_parse_schema_name, schemas))],
         database or default,
@@ -199,7 +201,7 @@ def _parse_selection(tables: Sequence[str], schemas: Sequence[str], database: st
 
 
 def _restore_tables(
-    cluster: "Cluster", target: "Target", selection: "Wish", *, accept_loss: bool, dry_run: bool
+    cluster: "Cluster", target: "Target", selection: "TableSelection", *, accept_loss: bool, dry_run: bool
 ) -> None:
     """Restore the selection; print what was restored, what was left out, and the next steps."""
     from haop.backup import tables
@@ -260,7 +262,7 @@ def _split_identifier(text: str) -> list[str]:
     return parts if _PART.sub("x", text) == ".".join("x" * len(parts)) else []
 
 
-def _contents(restored: "Restored") -> list[str]:
+def _contents(restored: "RestoredTables") -> list[str]:
     manifest = restored.manifest
     others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
     words = {"ROUTINE": "function"}
@@ -273,8 +275,8 @@ def _contents(restored: "Restored") -> list[str]:
     return [f"  {title}: {_abbreviate(names)}" for title, names in lists.items() if names]
 
 
-def _next_steps(restored: "Restored") -> list[str]:
-    move_back, schemas = restored.way_back, ", ".join(restored.manifest.schemas)
+def _next_steps(restored: "RestoredTables") -> list[str]:
+    move_back, schemas = restored.move_back, ", ".join(restored.manifest.schemas)
     lines = []
     if move_back.statements:
         subjects = _abbreviate([f"{each.home}.{each.name}" for each in move_back.subjects], limit=3)

@@ -100,13 +100,13 @@ def _confirm(warning: str, *, yes: bool) -> bool:
 
 def _ask_line(lines: "Sequence[Line]", *, yes: bool) -> "Line":
     """Ask which cluster's line of backups to restore. --yes chooses only one that began first and ended last."""
-    from haop.backup.repository import obvious
+    from haop.backup.repository import likely_production
     from haop.cli.output.console import ERR
 
     ERR.print(f"{len(lines)} clusters have written to these backups:", style="yellow")
     for line in lines:
         ERR.print(f"  {line}", soft_wrap=True)
-    by_name, likely = {line.name: line for line in lines}, obvious(lines)
+    by_name, likely = {line.name: line for line in lines}, likely_production(lines)
     if yes and likely:
         ERR.print(f"restoring {likely.name}: it was there first, and has the last commit", soft_wrap=True)
         return likely

@@ -7,7 +7,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from haop.check.results import Checked, Contents, Outcome, Reading
+from haop.check.results import CheckReport, Contents, Outcome, Reading
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.cli.output.status import findings_document
 from haop.model.config.spec import ClusterSpec
@@ -17,7 +17,7 @@ from haop.operations.status import Assessment
 _STYLES = {Outcome.OK: "green", Outcome.DIFFERENT: "bold red", Outcome.NOT_COMPARED: "yellow", Outcome.SKIPPED: "cyan"}
 
 
-def check(spec: ClusterSpec, checked: Checked) -> RenderableType:
+def check(spec: ClusterSpec, checked: CheckReport) -> RenderableType:
     """A row for each check of each node, then the summary and the hints."""
     table = FittedTable(
         [
@@ -38,7 +38,7 @@ def check(spec: ClusterSpec, checked: Checked) -> RenderableType:
     return Group(table, *_verdict(spec, checked))
 
 
-def check_document(spec: ClusterSpec, checked: Checked) -> dict[str, Any]:
+def check_document(spec: ClusterSpec, checked: CheckReport) -> dict[str, Any]:
     """`haop check --json`: raw numbers; absent where unknown."""
     return {
         "schema": "haop.check/1",
@@ -66,7 +66,7 @@ def no_primary_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, 
     }
 
 
-def _verdict(spec: ClusterSpec, checked: Checked) -> Iterator[Text]:
+def _verdict(spec: ClusterSpec, checked: CheckReport) -> Iterator[Text]:
     counts = {outcome: sum(row.outcome is outcome for row in checked.checks) for outcome in Outcome}
     summary = f"{counts[Outcome.DIFFERENT]} different, {counts[Outcome.NOT_COMPARED]} not compared"
     match checked.outcome:

@@ -89,7 +89,7 @@ def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int
     except HaopError as error:
         return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
     service.run("drilled", recovery.choice.backup.id)
-    damage = "" if found.whole else "pg_amcheck found damage in the restored copy"
+    damage = "" if found.indexes_valid else "pg_amcheck found damage in the restored copy"
     if recovery.warnings:  # the restore fell back to an older backup
         damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"
     return newest, damage, queries.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
