@@ -303,7 +303,7 @@ DISABLE_PREPARE = {
     "env": "psycopg's prepare_threshold=None",
     "sqlalchemy": "psycopg's prepare_threshold=None",
     "asyncpg": "statement_cache_size=0",
-    "pdo": "PDO::PGSQL_ATTRDISABLE_PREPARES",
+    "pdo": "PDO::PGSQL_ATTR_DISABLE_PREPARES",
     "go": "default_query_exec_mode=exec (pgx 5) or prefer_simple_protocol=true (pgx 4)",
 }
 

@@ -311,7 +311,7 @@ def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: It
         if sidecar.host and sidecar.host not in hosts:
             raise SpecError(f"{sidecar.name}.host", f"there is no host '{sidecar.host}'; hosts: {', '.join(hosts)}")
         if hosts_spec and sidecar.zero_loss:
-            problem = "Patroni decides user a commit waits for; remove it"
+            problem = "Patroni decides what a commit waits for; remove it"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
         if hosts_spec and sidecar.name in taken:
             raise SpecError("nodes", f"name: '{sidecar.name}' is reserved; choose another name")
