@@ -26,6 +26,7 @@ from haop.cli.commands import (
     roles,
     salvage,
     setup,
+    support,
 )
 from haop.cli.drill import commands as drill
 from haop.errors import HaopError
@@ -100,7 +101,7 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, diagnostics, monitoring, roles, move, logs, connect, restore, demo):
+for group in (setup, adopt, cluster, diagnostics, monitoring, roles, move, logs, connect, restore, demo, support):
     group.register(app)
 app.add_typer(backup.app, name="backup")
 app.add_typer(drill.app, name="drill")

@@ -68,6 +68,8 @@ def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
     )
     assert where.startswith(str(workdir / "venv"))
     assert run_checked(haop, "--version", cwd=workdir).startswith("haop ")
+    assert "No node accepts writes" in run_checked(haop, "explain", "no-primary", cwd=workdir)
+    assert "--rm" in run_checked(haop, "explain", "auto-remove", cwd=workdir)
     files = ["haop.toml", ".env", ".env.example", ".gitignore", "stack/node.sh", "stack/postgresql.conf"]
     more: dict[str, list[str]] = {
         "local": [],
