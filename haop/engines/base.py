@@ -12,6 +12,7 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
+from haop.model.text import size
 from haop.system.progress import Progress
 
 ARCHIVED = "the archive"  # instead of the name of a dead primary
@@ -308,6 +309,7 @@ class Promotion:
     )
     reinstated: bool = False  # a former primary, reinstated without the writes of later primaries
     without: tuple[str, ...] = ()  # abandoned hosts; they must not start again with their data
+    confirmed: bool = False  # every acknowledged commit had waited for that node
 
     def __str__(self) -> str:
         """What was done, for the audit trail."""
@@ -321,6 +323,20 @@ class Promotion:
     def complete(self) -> bool:
         """Whether the standby had all acknowledged writes, as far as the salvage shows."""
         return not self.salvaged or any(each.complete for each in self.salvaged)
+
+    @property
+    def loss(self) -> str:
+        """A phrase that completes "Lost: "."""
+        if self.reinstated:
+            return f"the commits of the primaries after {self.node}"
+        if complete := next((each for each in self.salvaged if each.complete), None):
+            return f"nothing; {self.node} has all WAL of {complete.node}"
+        if self.confirmed:
+            return f"nothing; commits waited for {self.node}"
+        if gap := next((each for each in self.salvaged if each.missing_bytes), None):
+            return f"the commits in {size(gap.missing_bytes or 0)} of WAL, {gap.reached} to {gap.end}"
+        why = self.salvaged[0].trouble if self.salvaged else "the WAL of the old primary was not read"
+        return f"possibly the last commits: {why}"
 
     @property
     def salvage_summaries(self) -> tuple[str, ...]:

@@ -123,7 +123,7 @@ class Actions:
             raise
         salvaged = "".join(f"; {each}" for each in done.salvage_summaries)
         detail = f"{decision.old or 'cluster'}: {latest_reason()}; {steps()}{salvaged}"
-        self._record(_FAILOVER, "done", done.node, detail, started_at, phases=phases)
+        self._record(_FAILOVER, "done", done.node, detail, started_at, phases=phases, loss=done.loss)
         # The failover is complete: if the record cannot be cleared now, it is cleared later.
         if owns_intent:
             self._attempt("record of the failover", partial(intent.clear, project))
@@ -165,7 +165,8 @@ class Actions:
         """Make the fenced primary the primary again, if there is certainly no other one."""
         started_at = time.monotonic()
         fenced = self._operations.reinstate()
-        self._record("guard reinstate", "done", ", ".join(fenced), why, started_at)
+        loss = "nothing, unless the WAL of the old primary is damaged"
+        self._record("guard reinstate", "done", ", ".join(fenced), why, started_at, loss=loss)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
         """Whether a check is due: the sync state changed, a standby stopped confirming, or the interval has passed."""
@@ -193,7 +194,7 @@ class Actions:
     def report_lost_wal(self, node: str, why: str) -> None:
         """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""
         if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
-            self._record("guard lost WAL", "failed", node, why, time.monotonic())
+            self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=f"the last commits of {node}")
 
     def report_problem(self, what: str, error: Exception, node: str | None = None) -> None:
         """Report a failed action: log and record it at intervals, and show it for as long as it lasts."""
@@ -242,6 +243,7 @@ class Actions:
         started_at: float,
         *,
         phases: Sequence[Mapping[str, Any]] | None = None,
+        loss: str | None = None,
     ) -> None:
         """Write to the audit trail; if the disk is full, as soon as there is space."""
         _LOG.info("%s %s: %s", action, node or "", detail)
@@ -249,7 +251,7 @@ class Actions:
 
         def write() -> object:
             return self._cluster.project.record(
-                action, outcome, at=at, node=node, detail=detail, duration_seconds=seconds, phases=phases
+                action, outcome, at=at, node=node, detail=detail, duration_seconds=seconds, phases=phases, loss=loss
             )
 
         if self._unrecorded or not self._try_record(write):

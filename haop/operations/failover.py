@@ -49,7 +49,7 @@ def execute(
         if unconfirmed := sorted({*operation.plan.without} - {*without}):
             raise Refused(f"meanwhile {' and '.join(unconfirmed)} does not answer either", hint="repeat the command")
         done = operation.run(NO_PROGRESS, note)
-        outcome.detail = str(done)
+        outcome.detail, outcome.loss = str(done), done.loss
         for feature in features():
             feature.after_failover(cluster, done)
         if not done.reinstated:

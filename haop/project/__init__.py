@@ -90,6 +90,7 @@ class Event:
     duration_seconds: float | None = None
     detail: str | None = None
     phases: Sequence[Mapping[str, Any]] | None = None  # of a failover: event, node, `at` (monotonic clock, seconds)
+    loss: str | None = None  # of a change of the primary, or of lost WAL: a phrase that completes "Lost: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +165,7 @@ class Project:
         duration_seconds: float | None = None,
         detail: str | None = None,
         phases: Sequence[Mapping[str, Any]] | None = None,
+        loss: str | None = None,
     ) -> Event:
         """Append to the audit trail."""
         event = Event(
@@ -175,10 +177,12 @@ class Project:
             duration_seconds=None if duration_seconds is None else round(duration_seconds, 3),
             detail=detail,
             phases=phases,
+            loss=loss,
         )
         values = {**asdict(event), "at": event.at.isoformat(timespec="milliseconds")}
-        if phases is None:  # unknown to earlier versions of haop
-            del values["phases"]
+        for optional in ("phases", "loss"):  # unknown to earlier versions of haop
+            if values[optional] is None:
+                del values[optional]
         event_log.append(self.state, values)
         return event
 

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any
 
 from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.project import Event, Project
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -24,6 +25,7 @@ class AuditOutcome:
 
     status = "done"
     detail: str | None = None
+    loss: str | None = None
 
 
 def record(
@@ -76,6 +78,7 @@ def audited(
                     node=node,
                     duration_seconds=clock.monotonic() - begun,
                     detail=outcome.detail,
+                    loss=outcome.loss,
                 )
                 share(project)
 
@@ -91,6 +94,7 @@ def share(project: Project) -> None:
             "at": _stamp(event.at),
             "actor": f"{event.actor}@{platform.node()}",
             **{name: getattr(event, name) for name in _SHARED_FIELDS},
+            **({"loss": event.loss} if event.loss else {}),
         }
         for event in islice(project.newest_events(), _SHARED_EVENTS)
     }
@@ -114,16 +118,18 @@ def remote_events(project: Project) -> list[Event]:
     own = [*project.events()]
     known = {(event.at, event.action, event.outcome) for event in own}
     others = [event for event in _parsed(documents) if (event.at, event.action, event.outcome) not in known]
-    return [*others, *promotions(json.loads(histories[0]) if histories else [], [*own, *others])]
+    history, sync = json.loads(histories[0]) if histories else [], project.spec.durability is Durability.SYNC
+    return [*others, *promotions(history, [*own, *others], sync=sync)]
 
 
-def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> Iterator[Event]:
+def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, sync: bool = False) -> Iterator[Event]:
     """Patroni's history as events: a failover, unless a command asked for it or the primary stayed the same.
 
     Args:
         history: for each finished timeline its number, switchpoint and reason; if Patroni saw the switch, also the
             time and the new primary (its documentation, "Cluster status endpoints").
         commands: the events of the operators' commands.
+        sync: whether Patroni promotes only a standby that commits waited for.
     """
     spans = [
         (event.at - timedelta(seconds=event.duration_seconds or 0), event.at)
@@ -136,6 +142,9 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> I
         if when:
             at = datetime.fromisoformat(when).astimezone(UTC)
             is_failover = node != former and not any(begin <= at <= end for begin, end in spans)
+            loss = (
+                f"nothing; commits waited for {node}" if sync else f"possibly the last commits: none waited for {node}"
+            )
             yield Event(
                 at=at,
                 actor="patroni",
@@ -143,6 +152,7 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event]) -> I
                 outcome="done",
                 node=node,
                 detail=f"timeline {timeline} ended at {Lsn(position)}",
+                loss=loss if is_failover else None,
             )
         former = node
 
@@ -152,7 +162,8 @@ def _parsed(documents: Iterable[bytes]) -> Iterator[Event]:
         with suppress(ValueError, TypeError, KeyError):  # not an event of haop
             values = json.loads(document)
             at = datetime.fromisoformat(values["at"]).astimezone(UTC)
-            yield Event(at=at, actor=values["actor"], **{name: values[name] for name in _SHARED_FIELDS})
+            shared = {name: values[name] for name in _SHARED_FIELDS}
+            yield Event(at=at, actor=values["actor"], loss=values.get("loss"), **shared)
 
 
 def _etcd_prefix(project: Project) -> str:

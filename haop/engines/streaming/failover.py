@@ -198,6 +198,7 @@ class Failover:
         done = replace(planned, salvaged=salvaged)
         try:
             self._require_all_writes(status, done)
+            done = replace(done, confirmed=self._is_confirmed(status, done))
             if not done.complete:
                 self._record_loss(done)
             self._members.promote(standby, status, planned.node, self._note)
@@ -209,6 +210,12 @@ class Failover:
         self._members.repoint_standbys(status, planned.node, self._note)
         self._clean_up(planned.node)
         return done
+
+    def _is_confirmed(self, status: ClusterStatus, done: Promotion) -> bool:
+        """Whether every commit waited for the standby. A complete salvage proves more, so then no disk is read."""
+        if not self._members.sync or done.node in self._policy.unconfirmed or (done.salvaged and done.complete):
+            return False
+        return not _unreachable_standbys(self._members, status, None)
 
     def _record_loss(self, done: Promotion) -> None:
         """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
