@@ -1,28 +1,20 @@
 """Past drills: reads their stored reports, verifies their files, and finds regressions."""
 
-import json
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
-from datetime import datetime
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from statistics import median
-from typing import Any
 
-from haop.drills.ledger import Effects, Restoration
-from haop.drills.measure import ClientFigures, Measurement, Result, Verdict
-from haop.drills.report import SCHEMA, Application, Event, Expected, Report
-from haop.drills.workload import AuditDetails
+from haop.drills.measure import Result
+from haop.drills.report import Report
 from haop.errors import HaopError, Refused
 from haop.model.config.table import nearest
 from haop.model.text import seconds
 from haop.project import CONFIG, Project
 
 LAST = "last"
-_NUMBER = (int, float)
-_NOTHING = type(None)
-_MAX_NUMBER = 1e12  # seconds or writes; a larger number cannot be a real measurement
 
 # A run is a regression if its outage is 1.5 times the median and 0.5 s longer, more than scheduling noise explains.
 _REGRESSION_FACTOR, _REGRESSION_SECONDS = 1.5, 0.5
@@ -87,205 +79,13 @@ def read(path: Path) -> Report:
         ValueError: the file is not a drill report; with the reason.
     """
     try:
-        document = json.loads(path.read_text(encoding="utf-8"), parse_constant=_reject_constant)
+        return Report.decode(path.read_bytes())
     except OSError as error:
         raise ValueError(error.strerror) from error
-    except RecursionError as error:
-        raise ValueError("nested too deeply") from error
-    if not isinstance(document, dict) or document.get("schema") != SCHEMA:
-        raise ValueError(f"its schema is not {SCHEMA}")
-    return _report(_Fields(document))
 
 
 def _files(project: Project) -> dict[str, Path]:
     return {path.stem: path for path in sorted((project.state / "drills").glob("*.json"))}
-
-
-def _reject_constant(constant: str) -> float:
-    raise ValueError(f"{constant} is not allowed")
-
-
-class _Fields:
-    """Typed access to the fields of a document. A missing or invalid field raises a ValueError with its name."""
-
-    def __init__(self, document: Mapping[str, Any]) -> None:
-        self._document = document
-
-    def take(self, key: str, *kinds: type) -> Any:
-        """The field, which must have one of these types."""
-        return self._checked(key, self._document.get(key), kinds)
-
-    def list(self, key: str, *kinds: type) -> tuple[Any, ...]:
-        """The list, whose items must have one of these types."""
-        return tuple(self._checked(key, value, kinds) for value in self.take(key, list))
-
-    def has(self, key: str) -> bool:
-        """Whether the document has the field."""
-        return key in self._document
-
-    @staticmethod
-    def _checked(key: str, value: object, kinds: tuple[type, ...]) -> Any:
-        fits = isinstance(value, kinds) and (bool in kinds or not isinstance(value, bool))
-        if not fits or (isinstance(value, int | float) and not abs(value) < _MAX_NUMBER):
-            raise ValueError(f"'{key}' is missing or invalid")
-        if isinstance(value, str):
-            value.encode()  # JSON can hold half of a surrogate pair, which cannot be printed
-        return value
-
-
-def _report(fields: _Fields) -> Report:
-    buckets, span = fields.list("acknowledged_per_bucket", int), fields.list("bucket_span_seconds", *_NUMBER)
-    if not buckets or len(span) != 2:
-        raise ValueError("the data of the chart are invalid")
-    if not (at := datetime.fromisoformat(fields.take("at", str))).tzinfo:
-        raise ValueError("'at' has no time zone")
-    if not 2000 <= at.year < 9000:  # other years may not exist in the reader's time zone
-        raise ValueError("'at' is invalid")
-    return Report(
-        id=fields.take("id", str),
-        at=at,
-        cluster=fields.take("cluster", str),
-        fault=fields.take("fault", str),
-        old_primary=fields.take("old_primary", str),
-        new_primary=fields.take("new_primary", str, _NOTHING),
-        measured=_measurement(fields),
-        verdict=Verdict(Result(fields.take("verdict", str)), fields.list("reasons", str)),
-        events=tuple(map(_event, fields.list("events", dict))),
-        buckets=buckets,
-        bucket_span=(span[0], span[1]),
-        settings=_settings(fields.take("settings", dict)),
-        promoted_by=fields.take("promoted_by", str),
-        note=fields.take("note", str),
-        salvaged_bytes=fields.take("salvaged_bytes", int, _NOTHING),
-        application=_application(fields.take("application", dict, _NOTHING)),
-        occasion=_occasion(fields.take("occasion", dict, _NOTHING)),
-        expected=_expected(fields.take("expected", dict, _NOTHING)),
-        took_seconds=fields.take("took_seconds", *_NUMBER, _NOTHING),
-    )
-
-
-def _occasion(document: dict[str, Any] | None) -> AuditDetails:
-    fields = _Fields(document or asdict(AuditDetails()))
-    return AuditDetails(*(fields.take(key, str) for key in ("operator", "approved_by", "ticket", "reason")))
-
-
-def _expected(document: dict[str, Any] | None) -> Expected:
-    if document is None:
-        return Expected()
-    fields = _Fields(document)
-    band = fields.take("write_recovery_seconds", list, _NOTHING)
-    if band is not None:
-        best, usual, worst = fields.list("write_recovery_seconds", *_NUMBER)
-        band = best, usual, worst
-    return Expected(band, fields.take("null_gap_seconds", *_NUMBER, _NOTHING))
-
-
-def _event(document: dict[str, Any]) -> Event:
-    fields = _Fields(document)
-    return Event(
-        fields.take("seconds", *_NUMBER),
-        fields.take("event", str),
-        fields.take("node", str, _NOTHING),
-        fields.take("source", str, _NOTHING),
-    )
-
-
-def _application(document: dict[str, Any] | None) -> Application | None:
-    """None for a drill without an application, and for reports of earlier versions."""
-    if document is None:
-        return None
-    fields = _Fields(document)
-    return Application(
-        reads=fields.take("reads", int),
-        failed_reads=fields.take("failed_reads", int),
-        read_recovery_seconds=fields.take("read_recovery_seconds", *_NUMBER, _NOTHING),
-        writes=fields.take("writes", int),
-        failed_writes=fields.take("failed_writes", int),
-        write_recovery_seconds=fields.take("write_recovery_seconds", *_NUMBER, _NOTHING),
-        longest_write_gap_seconds=fields.take("longest_write_gap_seconds", *_NUMBER, _NOTHING),
-        slowest_seconds=fields.take("slowest_seconds", *_NUMBER),
-        cause=fields.take("cause", str, _NOTHING),
-    )
-
-
-def _measurement(fields: _Fields) -> Measurement:
-    return Measurement(
-        write_recovery_seconds=fields.take("write_recovery_seconds", *_NUMBER, _NOTHING),
-        longest_write_gap_seconds=fields.take("longest_write_gap_seconds", *_NUMBER, _NOTHING),
-        read_recovery_seconds=fields.take("read_recovery_seconds", *_NUMBER, _NOTHING),
-        redundancy_seconds=fields.take("redundancy_seconds", *_NUMBER, _NOTHING),
-        acknowledged_before_fault=fields.take("acknowledged_before_fault", int),
-        acknowledged_writes=fields.take("acknowledged_writes", int),
-        indeterminate_writes=fields.take("indeterminate_writes", int),
-        refused_writes=fields.take("refused_writes", int),
-        lost=fields.list("lost", int),
-        recovered=fields.list("recovered", int),
-        unexpected=fields.list("unexpected", int),
-        old_primary=fields.list("old_primary_acknowledged", int),
-        **_later(fields),
-    )
-
-
-def _later(fields: _Fields) -> dict[str, Any]:
-    """The fields that reports of earlier versions lack."""
-    if not fields.has("writers"):
-        return {}
-    return {
-        "writers": tuple(map(_client, fields.list("writers", dict))),
-        "readers": tuple(map(_client, fields.list("readers", dict))),
-        "scripts": tuple(map(_client, fields.list("scripts", dict))) if fields.has("scripts") else (),
-        "pause_seconds": fields.take("pause_seconds", *_NUMBER, _NOTHING),
-        "doubts": fields.list("doubts", str),
-        "cut_short": fields.take("cut_short", str) if fields.has("cut_short") else "",
-        "restoration": _restoration(fields),
-        **({"effects": _effects(_Fields(fields.take("effects", dict)))} if fields.has("effects") else {}),
-    }
-
-
-def _restoration(fields: _Fields) -> Restoration | None:
-    if not fields.has("restoration") or not (found := fields.take("restoration", dict, _NOTHING)):
-        return None
-    taken = _Fields(found)
-    return Restoration(
-        backup=taken.take("backup", str),
-        expected=taken.take("expected", int),
-        missing=taken.take("missing", int),
-        surplus=taken.take("surplus", int),
-        damage=taken.take("damage", str),
-        archive_lag_seconds=taken.take("archive_lag_seconds", *_NUMBER),
-    )
-
-
-def _effects(fields: _Fields) -> Effects:
-    return Effects(
-        fields.list("duplicate", int),
-        fields.list("torn", int),
-        fields.list("reordered", int),
-        fields.take("unbalanced", int),
-    )
-
-
-def _client(document: dict[str, Any]) -> ClientFigures:
-    fields = _Fields(document)
-    return ClientFigures(
-        client=fields.take("client", str),
-        intended=fields.take("intended", int),
-        succeeded=fields.take("succeeded", int),
-        gap_seconds=fields.take("gap_seconds", *_NUMBER),
-        gap_ended=fields.take("gap_ended", bool),
-        calm_gap_seconds=fields.take("calm_gap_seconds", *_NUMBER, _NOTHING),
-        wait_p50_seconds=fields.take("wait_p50_seconds", *_NUMBER),
-        wait_p99_seconds=fields.take("wait_p99_seconds", *_NUMBER),
-    )
-
-
-def _settings(settings: dict[str, Any]) -> dict[str, Any]:
-    for key in ("postgres", "engine", "runtime", "durability"):
-        _Fields(settings).take(key, str)
-    objectives = _Fields(_Fields(settings).take("objectives", dict))
-    for key in ("write_recovery_seconds", "read_recovery_seconds", "lost_writes"):
-        objectives.take(key, *_NUMBER)
-    return settings
 
 
 def regressions(reports: Sequence[Report], baseline: Report | None) -> Iterator[str]:

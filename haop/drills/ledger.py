@@ -397,7 +397,8 @@ def _lists(document: dict[str, list[int]]) -> Lists:
     return {int(number): tuple(items) for number, items in document.items()}
 
 
-class Effects(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Effects:
     """Transaction anomalies: the ids of the affected transactions."""
 
     duplicate: tuple[int, ...] = ()  # twice in a list

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol, Self, TypedDict
+
+import msgspec
 
 from haop import __version__
 from haop.cluster import Cluster
@@ -39,6 +41,16 @@ _CAUSES = {
 SCHEMA = "haop.drill.failover/1"
 BUCKETS = 60
 _MAX_CLIENTS = 10  # in the timeline
+_MAX_NUMBER = 1e12  # seconds or writes; a larger number cannot be a real measurement
+# The stored report is flat: it has the fields of `Report` and `Measurement` under these keys, in this order.
+_KEYS = """
+    schema id at cluster verdict reasons fault old_primary new_primary promoted_by note salvaged_bytes
+    write_recovery_seconds longest_write_gap_seconds read_recovery_seconds redundancy_seconds
+    acknowledged_writes acknowledged_before_fault indeterminate_writes refused_writes
+    lost_writes recovered_writes unexpected_writes old_primary_writes lost recovered unexpected old_primary_acknowledged
+    events acknowledged_per_bucket bucket_span_seconds writers readers scripts pause_seconds doubts effects restoration
+    cut_short application occasion expected took_seconds settings
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +63,7 @@ class Application:
     writes: int
     failed_writes: int
     write_recovery_seconds: float | None
-    longest_write_gap_seconds: float | None  # without a successful write page; may last until the end
+    longest_write_gap_seconds: float | None = None  # without a successful write page; may last until the end
     slowest_seconds: float
     cause: str | None  # why its writes recovered late; None: they did not
 
@@ -173,7 +185,8 @@ class Run(Protocol):
         """The objectives that apply to this drill."""
 
 
-class Event(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Event:
     """One line of the timeline."""
 
     seconds: float  # after the fault
@@ -219,53 +232,77 @@ class Report:
 
     def document(self) -> dict[str, Any]:
         """The report as JSON: raw numbers, in seconds."""
-        m = self.measured
-        return {
+        fields = msgspec.to_builtins(self)
+        measured = fields["measured"]
+        flat = {
+            **measured,
+            **fields,
+            **{f"{kind}_writes": len(measured[kind]) for kind in ("lost", "recovered", "unexpected", "old_primary")},
             "schema": SCHEMA,
-            "id": self.id,
             "at": self.at.isoformat(timespec="milliseconds"),
-            "cluster": self.cluster,
             "verdict": str(self.verdict.result),
-            "reasons": list(self.verdict.reasons),
-            "fault": self.fault,
-            "old_primary": self.old_primary,
-            "new_primary": self.new_primary,
-            "promoted_by": self.promoted_by,
-            "note": self.note,
-            "salvaged_bytes": self.salvaged_bytes,
-            "write_recovery_seconds": m.write_recovery_seconds,
-            "longest_write_gap_seconds": m.longest_write_gap_seconds,
-            "read_recovery_seconds": m.read_recovery_seconds,
-            "redundancy_seconds": m.redundancy_seconds,
-            "acknowledged_writes": m.acknowledged_writes,
-            "acknowledged_before_fault": m.acknowledged_before_fault,
-            "indeterminate_writes": m.indeterminate_writes,
-            "refused_writes": m.refused_writes,
-            "lost_writes": len(m.lost),
-            "recovered_writes": len(m.recovered),
-            "unexpected_writes": len(m.unexpected),
-            "old_primary_writes": len(m.old_primary),
-            "lost": list(m.lost),
-            "recovered": list(m.recovered),
-            "unexpected": list(m.unexpected),
-            "old_primary_acknowledged": list(m.old_primary),
-            "events": [event._asdict() for event in self.events],
-            "acknowledged_per_bucket": list(self.buckets),
-            "bucket_span_seconds": list(self.bucket_span),
-            "writers": [asdict(client) for client in m.writers],
-            "readers": [asdict(client) for client in m.readers],
-            "scripts": [asdict(client) for client in m.scripts],
-            "pause_seconds": m.pause_seconds,
-            "doubts": list(m.doubts),
-            "effects": m.effects._asdict(),
-            "restoration": asdict(m.restoration) if m.restoration else None,
-            "cut_short": m.cut_short,
-            "application": asdict(self.application) if self.application else None,
-            "occasion": asdict(self.occasion),
-            "expected": asdict(self.expected),
-            "took_seconds": self.took_seconds,
-            "settings": self.settings,
+            "reasons": self.verdict.reasons,
+            "old_primary_acknowledged": measured["old_primary"],
+            "acknowledged_per_bucket": self.buckets,
+            "bucket_span_seconds": self.bucket_span,
         }
+        return {key: list(flat[key]) if isinstance(flat[key], tuple) else flat[key] for key in _KEYS.split()}
+
+    @classmethod
+    def decode(cls, stored: bytes) -> Self:
+        """Parse the JSON of `document`. Fields that earlier versions did not store get their defaults.
+
+        Raises:
+            ValueError: it is not a drill report; with the reason.
+        """
+        try:
+            flat = msgspec.json.decode(stored)
+            if not isinstance(flat, dict) or flat.get("schema") != SCHEMA:
+                raise ValueError(f"its schema is not {SCHEMA}")
+            nested = {
+                "measured": {**flat, "old_primary": flat.get("old_primary_acknowledged")},
+                "verdict": {"result": flat.get("verdict"), "reasons": flat.get("reasons")},
+                "buckets": flat.get("acknowledged_per_bucket"),
+                "bucket_span": flat.get("bucket_span_seconds"),
+            }
+            report = msgspec.convert(flat | nested, cls)
+            _require_bounded("report", flat | {"settings": msgspec.convert(report.settings, _RequiredSettings)})
+        except RecursionError as error:
+            raise ValueError("nested too deeply") from error
+        if not report.buckets:
+            raise ValueError("the data of the chart are invalid")
+        if not report.at.tzinfo:
+            raise ValueError("'at' has no time zone")
+        if not 2000 <= report.at.year < 9000:  # other years may not exist in the reader's time zone
+            raise ValueError("'at' is invalid")
+        return report
+
+
+class _RequiredObjectives(TypedDict):
+    write_recovery_seconds: float
+    read_recovery_seconds: float
+    lost_writes: float
+
+
+class _RequiredSettings(TypedDict):
+    """The keys of `Report.settings` that every version has stored, and that the output needs."""
+
+    postgres: str
+    engine: str
+    runtime: str
+    durability: str
+    objectives: _RequiredObjectives
+
+
+def _require_bounded(key: str, value: object) -> None:
+    if isinstance(value, dict):
+        for name, item in value.items():
+            _require_bounded(name, item)
+    elif isinstance(value, list):
+        for item in value:
+            _require_bounded(key, item)
+    elif isinstance(value, int | float) and abs(value) >= _MAX_NUMBER:
+        raise ValueError(f"'{key}' is invalid")
 
 
 def compile_report(run: Run) -> Report:

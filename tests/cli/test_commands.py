@@ -391,7 +391,7 @@ def test_help_and_version_import_no_heavy_library(folder: Path, option: str) -> 
     done = run_subprocess(sys.executable, "-c", program, cwd=folder)
     loaded = set(done.stderr.split())
     assert {"haop", "typer"} <= loaded
-    assert not loaded & {"psycopg", "docker", "jinja2", "rich", "psutil", "cryptography", "dotenv"}
+    assert not loaded & {"psycopg", "docker", "jinja2", "rich", "psutil", "cryptography", "dotenv", "msgspec"}
 
 
 # --- On a running cluster: standard output and standard error

@@ -203,7 +203,7 @@ def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -
         assert not cut.missing()
         assert report.verdict.result is Result.PASSED, report.verdict.reasons
         assert report.document()["salvaged_bytes"] > 50 * 30
-        assert [event for _, event, *_ in report.events].count("salvaged") == 1
+        assert [each.event for each in report.events].count("salvaged") == 1
         assert history.load(history.find(cluster.project, history.LAST)).salvaged_bytes == report.salvaged_bytes
 
 
@@ -227,7 +227,7 @@ def test_split_brain_of_unfenced_primary_is_detected(
         assert len(report.measured.old_primary) > 10
         assert set(report.measured.old_primary) <= set(report.measured.lost)
         assert report.verdict.result is Result.MISSED
-        assert any(event == "two nodes answer as primary" for _, event, *_ in report.events)
+        assert any(each.event == "two nodes answer as primary" for each in report.events)
         ledger = ledger_file.load(cluster.project.state / "drills" / f"{report.id}.ledger.gz")
         lost = [
             row

@@ -241,6 +241,22 @@ def test_damaged_report_never_crashes_history(shop: Cluster, haop: Haop) -> None
     assert list(history.history(shop.project).damaged) == [path]
 
 
+@pytest.mark.parametrize(
+    ("key", "value", "reason"),
+    [
+        ("refused_writes", True, "refused_writes"),
+        ("write_recovery_seconds", 1e300, "write_recovery_seconds"),
+        ("acknowledged_per_bucket", [10**400], "acknowledged_per_bucket|out of range"),
+        ("settings", {**SETTINGS, "objectives": {}}, "objectives"),
+        ("at", "2026-01-31T09:15:00", "no time zone"),
+        ("note", "\ud800", "malformed|truncated"),
+    ],
+)
+def test_invalid_field_is_rejected_with_a_reason(key: str, value: object, reason: str) -> None:
+    with pytest.raises(ValueError, match=reason):
+        Report.decode(json.dumps({**report().document(), key: value}).encode())
+
+
 def test_drill_list_explains_unavailable_drills(shop: Cluster, haop: Haop) -> None:
     rows = json.loads(haop("-C", "shop", "drill", "list", "--json").out)["drills"]
     assert {row["name"] for row in rows if not row["available"]} == {

@@ -162,13 +162,10 @@ def _styled(result: Result, *, upper: bool = False) -> Text:
 
 def _timeline(drill: Report) -> Text:
     lines = []
-    for at, event, node, source in drill.events:
-        origin = f"  ({source})" if source else ""
-        lines.append(
-            Text.assemble(
-                (f"{at:+8.2f} s  ", "dim"), (f"{shortened(node or ''):6}", "bold"), shortened(event), (origin, "dim")
-            )
-        )
+    for each in drill.events:
+        at, node = (f"{each.seconds:+8.2f} s  ", "dim"), (f"{shortened(each.node or ''):6}", "bold")
+        origin = f"  ({each.source})" if each.source else ""
+        lines.append(Text.assemble(at, node, shortened(each.event), (origin, "dim")))
     return Text("\n").join(lines)
 
 
