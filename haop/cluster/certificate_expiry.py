@@ -3,7 +3,7 @@
 import socket
 import ssl
 import struct
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
@@ -13,24 +13,30 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.diagnosis import Gap
 from haop.model.service import Endpoint
-from haop.project import certificates
 
 _TIMEOUT_SECONDS = 3.0
 _SSL_REQUEST = struct.pack("!ii", 8, 80877103)  # PostgreSQL's manual, "SSL Session Encryption"
 
 
-def examine(cluster: Cluster) -> Mapping[str, datetime | Gap]:
-    """When the certificate of each server expires: the nodes, and the members of etcd."""
+def examine(cluster: Cluster, *, without: Collection[str] = ()) -> Mapping[str, datetime | Gap]:
+    """When the certificate of each server expires: the nodes, and the members of etcd.
+
+    `without` are nodes that do not answer; neither they nor the members on their hosts are waited for.
+    """
     try:
         if not cluster.runtime.tls:
             return {}
     except HaopError as error:  # no PostgreSQL of that version
         return {"": Gap(error.message)}
     spec, hosts = cluster.project.spec, cluster.project.spec.hosts
-    servers = {node.name: (cluster.runtime.endpoint(node.name), True) for node in spec.nodes}
+    servers = {
+        node.name: (cluster.runtime.endpoint(node.name), True) for node in spec.nodes if node.name not in without
+    }
     if hosts:
-        for host in hosts.voters:
+        silent = {spec.host_of(name) for name in without}
+        for host in (host for host in hosts.voters if host not in silent):
             servers[f"etcd on {host}"] = Endpoint(hosts.host(host).address, hosts.etcd_port), False
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     def expiry(name: str) -> datetime | Gap:
         server, is_postgres = servers[name]
@@ -39,7 +45,7 @@ def examine(cluster: Cluster) -> Mapping[str, datetime | Gap]:
         except (OSError, HaopError) as error:
             return Gap(f"{name}: {error}")
 
-    with ThreadPoolExecutor(len(servers), thread_name_prefix="doctor") as pool:
+    with ThreadPoolExecutor(len(servers) or 1, thread_name_prefix="certificates") as pool:
         return dict(zip(servers, pool.map(expiry, servers), strict=True))
 
 

@@ -1,6 +1,5 @@
-"""The disk of each node's data directory, and findings about a full one."""
+"""Findings and errors about a full disk."""
 
-import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -9,47 +8,13 @@ from itertools import compress
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import examine
 from haop.postgres.connection import DISK_FULL
-from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.clock import SYSTEM_CLOCK
 
 _ENOSPC_TEXT = "No space left on device"
-
-
-def inspect(cluster: Cluster, node: str) -> DiskFacts | Gap:
-    """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
-    if isinstance(cluster.runtime, LocalRuntime):
-        return _inspect_local(cluster, node, cluster.runtime)
-    from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
-
-    try:
-        return examination.data_directory(cluster.runtime.containers(node), node)
-    except HaopError as error:
-        return Gap(f"{node}: {error.message}")
-
-
-def _inspect_local(cluster: Cluster, node: str, runtime: LocalRuntime) -> DiskFacts | Gap:
-    data = cluster.project.state / "local" / node / "data"
-    try:
-        with runtime.run_as.files():
-            status, disk = data.stat(), os.statvfs(data)
-        owned = status.st_uid == runtime.run_as.uid
-    except FileNotFoundError:
-        return Gap(f"{node} has no data yet")
-    except (HaopError, OSError) as error:
-        return Gap(f"{node}: {error}")
-    block = disk.f_frsize
-    return DiskFacts(
-        filesystem=str(status.st_dev),
-        free_bytes=disk.f_bavail * block,
-        size_bytes=disk.f_blocks * block,
-        mode=status.st_mode & 0o777,
-        owned=owned,
-    )
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:

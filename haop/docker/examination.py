@@ -13,7 +13,7 @@ from haop.model.diagnosis import ContainerFacts, DiskFacts, HostFacts, MountFact
 from haop.system.files import shipped
 
 # The data directory: file system, free kB, mode, owner.
-_DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'
+DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'
 
 
 def container(
@@ -48,13 +48,24 @@ def data_directory(containers: Containers, service: str) -> DiskFacts:
         HaopError: the container is not running, or its answer is incomplete.
     """
     with translate_errors(f"read the data directory of {service}"):
-        done = run_inside(containers.client, containers.id(service), ["sh", "-c", _DATA_DIRECTORY])
-        fields = done.out.split()
+        done = run_inside(containers.client, containers.id(service), ["sh", "-c", DATA_DIRECTORY])
+    return parse_data_directory(service, done.out if done.code == 0 else f"{done.out} {done.err}")
+
+
+def parse_data_directory(service: str, output: str) -> DiskFacts:
+    r"""The facts in the output of `DATA_DIRECTORY`.
+
+    >>> parse_data_directory("db1", "/dev/vda 100 60 40 60% /data\n700 postgres\n").free_bytes
+    40960
+
+    Raises:
+        HaopError: the output is incomplete.
+    """
+    fields = output.split()
     try:
         disk, size, free, mode, owner = fields[0], int(fields[1]), int(fields[3]), int(fields[-2], 8), fields[-1]
     except (IndexError, ValueError):
-        output = f"{' '.join(fields)} {done.err}".strip()
-        raise HaopError(f"cannot read the data directory of {service}: {output}") from None
+        raise HaopError(f"cannot read the data directory of {service}: {' '.join(fields)}") from None
     return DiskFacts(
         filesystem=disk, free_bytes=free * 1024, size_bytes=size * 1024, mode=mode, owned=owner == "postgres"
     )

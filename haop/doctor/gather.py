@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import partial
 from typing import TypeAlias, TypeVar
 
-from haop.cluster import Cluster, certificate_expiry, disks
+from haop.cluster import Cluster, certificate_expiry
 from haop.doctor import gather_hosts, gather_project
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
@@ -185,7 +185,7 @@ def _examine_containers(
     if isinstance(cluster, Gap):
         return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
     if not project.spec.deployment.in_containers:
-        return {name: disks.inspect(cluster, name) for name in nodes}, {}
+        return {name: cluster.runtime.disk(name) for name in nodes}, {}
     if reason:
         return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
     hashes = {} if project.spec.hosts else _hashes(cluster)
@@ -220,7 +220,7 @@ def _disk(cluster: Cluster, node: str, container: ContainerFacts | Gap) -> DiskF
         return container
     if not container.running:
         return Gap(f"{node} is not running, or is paused")
-    return disks.inspect(cluster, node)
+    return cluster.runtime.disk(node)
 
 
 def _hashes(cluster: Cluster) -> Mapping[str, str]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from haop.cluster import Cluster
+from haop.cluster import Cluster, trends
 from haop.endpoint.feature import EndpointSupervisor
 from haop.guard import process
 from haop.guard.actions import Actions
@@ -37,6 +37,7 @@ from haop.model.service import State
 from haop.model.status import NoAnswer
 from haop.project import CONFIG, guard_hold, intent
 from haop.system import programs
+from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
 # The loop's interval when idle. A missed probe, an exit or a changed answer wakes it at once.
@@ -76,6 +77,7 @@ class Guard:
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
+        run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
@@ -88,6 +90,11 @@ class Guard:
                 self._actions.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
+
+    def _sample_trends(self, until: threading.Event) -> None:
+        """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""
+        trends.sample(self._cluster)
+        until.wait(scaled(trends.INTERVAL_SECONDS))
 
     def _run_monitoring(self) -> None:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""

@@ -10,7 +10,8 @@ from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
 from haop.model.settings import ARCHIVE
 from haop.model.status import Reachable
-from haop.monitoring.snapshot import ServerStats, Snapshot
+from haop.monitoring.snapshot import Snapshot
+from haop.postgres.stats import ServerStats
 
 # Labels and a value; without a value there is no series.
 Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]

@@ -11,12 +11,10 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 import psycopg
-from psycopg.rows import dict_row
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
 from haop.cluster import Cluster, certificate_expiry
-from haop.cluster import disks as cluster_disks
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import DiskFacts
@@ -24,12 +22,12 @@ from haop.model.health import assess, health
 from haop.model.server import Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
-from haop.monitoring.watcher import checkpoints_query
 from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
-from haop.postgres import observe
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, query, statement_failure
+from haop.postgres import observe, stats
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, statement_failure
+from haop.postgres.stats import ServerStats
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
@@ -38,20 +36,6 @@ _ANSWER_SECONDS = 2.0
 _REFRESH_SECONDS, _STALE_SECONDS = 60.0, 300.0
 _FAILOVERS = {"failover": "operator", "guard failover": "guard"}  # actions of the audit trail
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ServerStats:
-    """Server statistics that only alerts need. Counters start at the last statistics reset."""
-
-    connections: int
-    connections_limit: int  # for roles without reserved connections
-    transaction_id_age: int  # of the database that needs a vacuum most
-    oldest_transaction_seconds: float
-    deadlocks: int
-    commits: int
-    checkpoints_timed: int
-    checkpoints_requested: int
 
 
 class _ServerConnection:
@@ -73,7 +57,7 @@ class _ServerConnection:
                 self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
             )
             server = observe.server_state(self._link)
-            return server, _vitals(self._link, server.version_num // 10000)
+            return server, stats.read(self._link, server.version_num // 10000)
         except psycopg.Error as error:
             self.close()
             raise statement_failure(error) from error
@@ -85,15 +69,6 @@ class _ServerConnection:
         if self._link is not None:
             self._link.close()
         self._link = None
-
-
-def _vitals(link: BoundedConnection, major: int) -> ServerStats:
-    with link.cursor(row_factory=dict_row) as cursor:
-        row = cursor.execute(query("monitoring/vitals")).fetchone()
-        checkpoints = cursor.execute(query(checkpoints_query(major))).fetchone()
-    assert row
-    assert checkpoints
-    return ServerStats(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -234,7 +209,7 @@ class Sampler:
                 backups = backup.health(self._cluster)
             nodes = [node.name for node in found.status.reachable]
             before = self._slow.disks if self._slow else {}
-            disks = {name: cluster_disks.inspect(self._cluster, name) for name in nodes}
+            disks = {name: self._cluster.runtime.disk(name) for name in nodes}
             expiries = certificate_expiry.examine(self._cluster)
             self._slow = SlowMetrics(
                 assessment=found,

@@ -9,6 +9,7 @@ from haop.model.config.hosts import WATCHER, HostSpec
 from haop.model.config.spec import ClusterSpec, Durability
 from haop.monitoring.config import WATCHER_OFFSET, Monitoring
 from haop.postgres.connection import query
+from haop.postgres.stats import checkpoints_query
 from haop.project import Secrets
 
 
@@ -21,7 +22,7 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
         "folder": f"/haop-metrics/{spec.name}/",
         "nodes": {node.name: node.port for node in spec.nodes if spec.host_of(node.name) == host.name},
         "query": _combined_query(
-            vitals="monitoring/vitals", checkpoints=checkpoints_query(spec.postgres), slots="slots", archiver="archiver"
+            vitals="stats", checkpoints=checkpoints_query(spec.postgres), slots="slots", archiver="archiver"
         ),
         "archive": Archive.name if archive and spec.host_of(Archive.name) == host.name else None,
         "scheduled": isinstance(archive, Archive) and bool(archive.times),
@@ -37,11 +38,6 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
             "sync": spec.durability is Durability.SYNC,
         }
     return {"metrics": metrics}
-
-
-def checkpoints_query(major: int) -> str:
-    """The name of the query that counts checkpoints on this major version."""
-    return "monitoring/checkpoints_17" if major >= 17 else "monitoring/checkpoints_15"
 
 
 def _combined_query(**queries: str) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError
+from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.service import Endpoint, Exit, LastExit, LogLine, Service, ServiceState
 
 if TYPE_CHECKING:
@@ -155,6 +156,15 @@ class Runtime(Protocol):
     def containers(self, name: str) -> "Containers":
         """The containers on the machine of a service; only for a deployment `in_containers`."""
         raise HaopError(f"{name} does not run in a container")
+
+    def disk(self, name: str) -> DiskFacts | Gap:
+        """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
+        from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
+
+        try:
+            return examination.data_directory(self.containers(name), name)
+        except HaopError as error:
+            return Gap(f"{name}: {error.message}")
 
     def cut(self, name: str, *, clients: bool = True) -> None:
         """Disconnect a node from its peers and, by default, its clients; only for a deployment `in_containers`."""

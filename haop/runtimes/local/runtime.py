@@ -4,6 +4,7 @@ Each service has a folder below `.haop/local/`: `data`, the fence marker `data.f
 All nodes share `cluster/`. `.haop/processes/` records the process of each node.
 """
 
+import os
 import shutil
 import signal
 import threading
@@ -15,8 +16,9 @@ from pathlib import Path, PurePosixPath
 
 import psutil
 
-from haop.errors import CommandFailed, DeadlineExceeded, Refused
+from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.runtimes import fence_marker
@@ -71,6 +73,25 @@ class LocalRuntime(Runtime):
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The loopback address and the node's port."""
         return Endpoint(_HOST, self._spec.node(name).port)
+
+    def disk(self, name: str) -> DiskFacts | Gap:
+        """Also of a stopped node."""
+        data = self._folders.data(name)
+        try:
+            with self.run_as.files():
+                status, disk = data.stat(), os.statvfs(data)
+            owned = status.st_uid == self.run_as.uid
+        except FileNotFoundError:
+            return Gap(f"{name} has no data yet")
+        except (HaopError, OSError) as error:
+            return Gap(f"{name}: {error}")
+        return DiskFacts(
+            filesystem=str(status.st_dev),
+            free_bytes=disk.f_bavail * disk.f_frsize,
+            size_bytes=disk.f_blocks * disk.f_frsize,
+            mode=status.st_mode & 0o777,
+            owned=owned,
+        )
 
     def check(self, settings: str) -> None:
         """Refuse ports in use, unusable folders, a missing PostgreSQL, and settings that it rejects."""

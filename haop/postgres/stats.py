@@ -1,0 +1,37 @@
+"""The load of a server, and its counters."""
+
+from dataclasses import dataclass
+
+from psycopg.rows import dict_row
+
+from haop.postgres.connection import BoundedConnection, query
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerStats:
+    """A server's statistics. Counters start at the last statistics reset."""
+
+    connections: int
+    connections_limit: int  # for roles without reserved connections
+    transaction_id_age: int  # of the database that needs a vacuum most
+    multixact_id_age: int = 0  # likewise
+    oldest_transaction_seconds: float
+    deadlocks: int
+    commits: int
+    checkpoints_timed: int
+    checkpoints_requested: int
+
+
+def read(link: BoundedConnection, major: int) -> ServerStats:
+    """Ask a server of this major version. Raises the driver's errors."""
+    with link.cursor(row_factory=dict_row) as cursor:
+        row = cursor.execute(query("stats")).fetchone()
+        checkpoints = cursor.execute(query(checkpoints_query(major))).fetchone()
+    assert row
+    assert checkpoints
+    return ServerStats(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
+
+
+def checkpoints_query(major: int) -> str:
+    """The name of the query that counts checkpoints on this major version."""
+    return "checkpoints_17" if major >= 17 else "checkpoints_15"
