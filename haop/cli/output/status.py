@@ -33,11 +33,10 @@ NODE_COLOURS = (
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
-    """The cluster line, the table of nodes, the sidecars, the findings."""
+    """The cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
-    return Group(
-        _cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(_finding, assessment.findings)
-    )
+    findings = sorted(assessment.findings, key=lambda finding: list(Severity).index(finding.severity))
+    return Group(_cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(_finding, findings))
 
 
 def _finding(finding: Finding) -> Text:
