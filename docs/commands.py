@@ -28,6 +28,10 @@ refused, with the user, command and start time of the first.
 
 Programs should read `--json`. Its first key is `schema`, such as `haop.status/1`; the number changes when a key changes
 its meaning. The text output may change at any time.
+
+After an error or Ctrl-C, the document is `haop.error/1`, with `error` (the message), `hint` and `exit_code`. A command
+prints one document only: `haop check` adds these three keys to its own, and a series of drills prints its results
+so far. `haop logs` and `haop events` print one document a line, and an error as their last line.
 """
 
 

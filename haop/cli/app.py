@@ -3,14 +3,15 @@
 import atexit
 import gc
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from typer.core import TyperGroup
 
 from haop import __version__
-from haop.cli import terminal
+from haop.cli import habits, json_output, terminal
 from haop.cli.commands import (
     adopt,
     backup,
@@ -29,6 +30,7 @@ from haop.cli.commands import (
     support,
 )
 from haop.cli.drill import commands as drill
+from haop.cli.help import Group
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:
@@ -50,23 +52,63 @@ Examples:
 """
 
 
-class ErrorHandlingGroup(TyperGroup):
-    """Turns `HaopError` into a message and an exit code. Any other error is a bug and shows its traceback."""
+class HabitGroup(Group):
+    """Names haop's form of a command that it does not have."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if not ctx.resilient_parsing and (error := habits.unknown_command(ctx, args[0], self.commands)):
+            raise error
+        return super().resolve_command(ctx, args)
+
+
+class RootGroup(HabitGroup):
+    """The command `haop` itself: every error of parsing or running passes through here."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        json_output.begin(args)
+        with _reporting_errors():
+            return super().parse_args(ctx, args)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if (words := habits.translate(args)) == ["--help"]:
+            typer.echo(ctx.get_help())
+            raise typer.Exit
+        return super().resolve_command(ctx, words)
 
     def invoke(self, ctx: Any) -> Any:
-        try:
+        with _reporting_errors():
             return super().invoke(ctx)
-        except (HaopError, OSError) as error:
-            if (code := terminal.report_error(error)) is None:
-                raise
+
+
+@contextmanager
+def _reporting_errors() -> Iterator[None]:
+    """Turns `HaopError` into a message and an exit code. Any other error is a bug and shows its traceback."""
+    try:
+        yield
+    except typer.Exit:
+        raise
+    except habits.UsageError as error:
+        if refusal := habits.misuse(error):
+            raise typer.Exit(terminal.report_error(refusal) or 2) from None
+        json_output.print_error(error.format_message(), error.ctx and f"{error.ctx.command_path} --help", 2)
+        raise
+    except typer.Abort:  # Ctrl-C or Ctrl-D at a question
+        json_output.print_error("interrupted at a question", None, 1)
+        raise
+    except KeyboardInterrupt:
+        sys.stderr.write("\ninterrupted\n")
+        json_output.print_error("interrupted", None, 130)
+        raise typer.Exit(130) from None
+    except Exception as error:
+        if isinstance(error, HaopError | OSError) and (code := terminal.report_error(error)):
             raise typer.Exit(code) from None
-        except KeyboardInterrupt:
-            sys.stderr.write("\ninterrupted\n")
-            raise typer.Exit(130) from None
+        # Without its message, which may contain anything.
+        json_output.print_error(f"bug in haop: {type(error).__name__}", "see the traceback on standard error", 1)
+        raise
 
 
 app = typer.Typer(
-    cls=ErrorHandlingGroup,
+    cls=RootGroup,
     epilog=EPILOG,
     no_args_is_help=True,
     rich_markup_mode=None,
@@ -75,9 +117,20 @@ app = typer.Typer(
 )
 
 
+@app.command("version")
+def print_version() -> None:
+    """Print the version of haop.
+
+    \b
+    Examples:
+      haop version
+    """
+    typer.echo(f"haop {__version__}")
+
+
 def _version(requested: bool) -> None:
     if requested:
-        typer.echo(f"haop {__version__}")
+        print_version()
         raise typer.Exit
 
 
@@ -103,12 +156,12 @@ def root(
 
 for group in (setup, adopt, cluster, diagnostics, monitoring, roles, move, logs, connect, restore, demo, support):
     group.register(app)
-app.add_typer(backup.app, name="backup")
-app.add_typer(drill.app, name="drill")
-app.add_typer(move.export_app, name="export")
-app.add_typer(guard.app, name="guard")
-app.add_typer(monitoring.notify_app, name="notify")
-app.add_typer(salvage.app, name="salvage")
+app.add_typer(backup.app, name="backup", cls=HabitGroup)
+app.add_typer(drill.app, name="drill", cls=HabitGroup)
+app.add_typer(move.export_app, name="export", cls=HabitGroup)
+app.add_typer(guard.app, name="guard", cls=HabitGroup)
+app.add_typer(monitoring.notify_app, name="notify", cls=HabitGroup)
+app.add_typer(salvage.app, name="salvage", cls=HabitGroup)
 
 
 def main() -> None:

@@ -30,9 +30,9 @@ def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
     return [node.name for node in spec.nodes if node.name.startswith(incomplete)]
 
 
-def node_argument(description: str, *, optional: bool = False) -> ArgumentInfo:
+def node_argument(description: str, *, optional: bool = False, many: bool = False) -> ArgumentInfo:
     """An argument that is a node's name, with shell completion."""
-    metavar = "[NODE]" if optional else "NODE"
+    metavar = "[NODE]..." if many else "[NODE]" if optional else "NODE"
     return cast("ArgumentInfo", typer.Argument(metavar=metavar, help=description, autocompletion=_complete_node))
 
 

@@ -9,6 +9,7 @@ import signal
 import sys
 from typing import TYPE_CHECKING, Any
 
+from haop.cli import json_output
 from haop.errors import HaopError
 from haop.model.text import escape_controls
 
@@ -79,6 +80,7 @@ def report_error(error: HaopError | OSError) -> int | None:
         return None
     # Without rich: an error must be printed when nothing else works.
     sys.stderr.write(f"error: {_indent(message)}\n" + (f"hint:  {_indent(hint)}\n" if hint else ""))
+    json_output.print_error(message, hint, code)
     return code
 
 

@@ -3,32 +3,56 @@
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
-from itertools import groupby, islice, takewhile
+from itertools import chain, groupby, islice, takewhile
 
 from haop.cluster import Cluster
-from haop.errors import ConnectionFailed, HaopError
+from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.config.hosts import WATCHER
+from haop.model.config.table import nearest
 from haop.model.service import LogLine
 from haop.postgres.log import LEVELS
 from haop.project import Event, Project, audit
+from haop.system.clock import SYSTEM_CLOCK
 
 
 def merged(
-    cluster: Cluster, nodes: Sequence[str], *, follow: bool, since: datetime | None, level: str | None
+    cluster: Cluster,
+    nodes: Sequence[str],
+    *,
+    follow: bool,
+    since: datetime | None,
+    level: str | None,
+    until: datetime | None = None,
+    last: int | None = None,
 ) -> Iterator[LogLine]:
-    """The log entries of these nodes, oldest first; without names, of all nodes, with haop's own events."""
-    spec = cluster.project.spec
-    others = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
-    if spec.hosts:
-        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
-    names = [name if name in others else cluster.require_node(name) for name in nodes]
-    names = names or [*(node.name for node in spec.nodes), *others]
-    entries = cluster.runtime.logs(names, follow=follow, since=since)
-    event_lines = iter(()) if nodes else _events_as_log(cluster.project, since)
-    # With `follow` there are no events: the command that causes them prints them.
-    lines: Iterator[LogLine] = heapq.merge(entries, event_lines, key=lambda line: line.at) if not follow else entries
+    """The log entries of these nodes, oldest first; without names, of all nodes, with haop's own events.
+
+    `last` counts the entries of all nodes together, that exist now and pass the filters.
+
+    Raises:
+        Refused: a name is not that of a node, or of a service whose log haop reads.
+    """
+    names, now = _log_names(cluster, nodes), SYSTEM_CLOCK.now()
+    follow = follow and (until is None or until > now)
     floor = LEVELS.index(level) if level else 0
-    return (line for line in lines if LEVELS.index(line.level) >= floor and not (level and line.level == "log"))
+
+    def wanted(line: LogLine) -> bool:
+        return LEVELS.index(line.level) >= floor and not (level and line.level == "log")
+
+    # With `follow` there are no events: the command that causes them prints them.
+    event_lines = iter(()) if nodes or follow else _events_as_log(cluster.project, since)
+    if last is None:
+        entries = cluster.runtime.logs(names, follow=follow, since=since)
+        lines: Iterator[LogLine] = heapq.merge(entries, event_lines, key=_at)
+    else:
+        logs = (cluster.runtime.logs([name], newest_first=True) for name in names)
+        newest = heapq.merge(*logs, reversed([*event_lines]), key=_at, reverse=True)
+        recent = takewhile(lambda line: since is None or line.at >= since, newest)
+        end = now if follow else until  # what comes after `now` is followed, and must not be shown twice
+        lines = reversed([*islice((line for line in recent if wanted(line) and (not end or line.at < end)), last)])
+        if follow:
+            lines = chain(lines, cluster.runtime.logs(names, follow=True, since=max(now, since or now)))
+    return filter(wanted, takewhile(lambda line: until is None or line.at <= until, lines))
 
 
 def collapse_repeats(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
@@ -41,6 +65,7 @@ def events(
     project: Project,
     *,
     since: datetime | None = None,
+    until: datetime | None = None,
     last: int | None = None,
     warn: Callable[[str], None] = lambda _: None,
 ) -> Iterator[Event]:
@@ -49,6 +74,7 @@ def events(
     Args:
         project: the project.
         since: omit older events.
+        until: omit newer events.
         last: only that many, the newest ones.
         warn: called with a message if some events cannot be read.
     """
@@ -59,8 +85,10 @@ def events(
         warn("etcd does not answer: Patroni's failovers and the commands of other operators are missing")
     more = sorted((event for event in more if since is None or event.at >= since), key=_at)
     if last is None:
-        return heapq.merge(project.events(since), more, key=_at)
-    newest = heapq.merge(project.newest_events(), reversed(more), key=_at, reverse=True)
+        oldest = heapq.merge(project.events(since), more, key=_at)
+        return (event for event in oldest if until is None or event.at <= until)
+    everything = heapq.merge(project.newest_events(), reversed(more), key=_at, reverse=True)
+    newest = (event for event in everything if until is None or event.at <= until)
     selected = [*takewhile(lambda event: since is None or event.at >= since, islice(newest, last))]
     return reversed(selected)
 
@@ -72,8 +100,22 @@ def format_event(event: Event) -> str:
     return " ".join(part for part in parts if part) + duration + (f": {event.detail}" if event.detail else "")
 
 
-def _at(event: Event) -> datetime:
-    return event.at
+def _log_names(cluster: Cluster, asked: Sequence[str]) -> list[str]:
+    spec = cluster.project.spec
+    known = [*(node.name for node in spec.nodes), *(name for name, each in spec.sidecars.items() if each.logs_as_node)]
+    if spec.hosts:
+        known += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
+    for name in asked:
+        if name in spec.sidecars and name not in known:
+            raise Refused(f"haop does not read the log of {name}", hint=f"docker logs {spec.name}-{name}-1")
+        if name not in known:
+            hint = f"nodes and services: {', '.join(known)}; for the actions of the guard: haop events"
+            raise Refused(f"there is no node '{name}'{nearest(name, known)}", hint=hint)
+    return [*dict.fromkeys(asked)] or known
+
+
+def _at(entry: Event | LogLine) -> datetime:
+    return entry.at
 
 
 def _exit_events(project: Project) -> list[Event]:

@@ -36,6 +36,13 @@ def test_progress_is_printed_periodically_without_a_terminal() -> None:
     assert lines[-1].startswith(f"ok {TITLE}  ")
 
 
+def test_ctrl_c_labels_its_step_interrupted() -> None:
+    out = io.StringIO()
+    with pytest.raises(KeyboardInterrupt), Steps(Console(file=out, width=40)).step("clone"):
+        raise KeyboardInterrupt
+    assert out.getvalue().startswith("interrupted clone  ")
+
+
 def test_failed_step_stops_its_progress_lines() -> None:
     out = io.StringIO()
     with pytest.raises(ZeroDivisionError), Steps(Console(file=out, width=40), every=0.01).step("divide"):

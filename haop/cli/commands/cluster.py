@@ -45,6 +45,9 @@ def up(
     to_lsn: LsnOption = None,
     line: LineOption = None,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
+    _detach: Annotated[
+        bool, typer.Option("--detach", "-d", "--wait", help="No effect: haop up always waits, then returns.")
+    ] = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -145,7 +148,7 @@ def restart(
 
 def down(
     ctx: typer.Context,
-    volumes: Annotated[bool, typer.Option("--volumes", help="Also delete all data. Asks first.")] = False,
+    volumes: Annotated[bool, typer.Option("--volumes", "-v", help="Also delete all data. Asks first.")] = False,
     yes: YesOption = False,
 ) -> None:
     """Stop the cluster cleanly.
@@ -186,8 +189,9 @@ def status(
     strict: Annotated[
         bool, typer.Option("--strict", help="Exit code 3 also for notes with something to do, as an overdue drill.")
     ] = False,
+    _all: Annotated[bool, typer.Option("--all", "-a", help="No effect: stopped nodes are always shown.")] = False,
 ) -> None:
-    """Show the cluster, its nodes and their problems.
+    """Show the cluster, its nodes and their problems. Also: haop ps.
 
     \b
     Columns:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
@@ -19,6 +20,7 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from haop.cli.psql_arguments import PsqlArguments
     from haop.cluster import Cluster
     from haop.connect.formats import Target
 
@@ -30,17 +32,20 @@ _OVERLAP = 200  # a message may be split across two reads
 
 
 class PassThroughCommand(TyperCommand):
-    """A command that passes the arguments after `--` to another program."""
+    """A command that passes psql's options on to psql."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Split the arguments at the first `--`."""
-        cut = args.index("--") if "--" in args else len(args)
-        ctx.meta[_PSQL_OPTIONS] = args[cut + 1 :]
-        return super().parse_args(ctx, args[:cut])
+        """Parse only haop's own arguments."""
+        from haop.cli import psql_arguments
+
+        if ctx.resilient_parsing:  # shell completion, of a line that is not finished
+            return super().parse_args(ctx, args)
+        ctx.meta[_PSQL_OPTIONS] = arguments = psql_arguments.split(args)
+        return super().parse_args(ctx, arguments.own)
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
-        """Add the arguments after `--` to the usage line."""
-        return [*super().collect_usage_pieces(ctx), "[-- PSQL-OPTIONS]"]
+        """Add psql's options to the usage line."""
+        return [*super().collect_usage_pieces(ctx), "[PSQL-OPTIONS]"]
 
 
 def register(app: typer.Typer) -> None:
@@ -53,12 +58,18 @@ def psql(
     node: Annotated[str | None, node_argument("Connect to this node, primary or standby.", optional=True)] = None,
     primary: Annotated[bool, typer.Option("--primary", help="Connect to the primary (default).")] = False,
     standby: Annotated[bool, typer.Option("--standby", help="Connect to the first streaming standby.")] = False,
-    command: Annotated[
+    _command: Annotated[  # for the help: it reaches psql with psql's other options, in their order
         list[str] | None,
         typer.Option("--command", "-c", metavar="SQL", help="Run this statement and exit; repeatable."),
     ] = None,
     database: Annotated[
-        str | None, typer.Option("--database", "-d", help="Another database; needs --superuser.")
+        str | None, typer.Option("--database", "--dbname", "-d", help="Another database; needs --superuser.")
+    ] = None,
+    username: Annotated[
+        str | None,
+        typer.Option(
+            "--username", "-U", metavar="ROLE", help="postgres is --superuser; psql asks for another role's password."
+        ),
     ] = None,
     superuser: Annotated[
         bool, typer.Option("--superuser", help="Connect as postgres; write table names with their schema.")
@@ -66,8 +77,9 @@ def psql(
 ) -> None:
     """Open psql on the application's database.
 
-    Connects as the owner of that database. Uses psql of this machine, or the one in the node's container. Arguments
-    after -- are passed to psql. Tables that you create belong to the application.
+    Connects as the owner of that database. Uses psql of this machine, or the one in the node's container. The options
+    of psql work, except host and port; arguments after -- are passed on unread. Tables that you create belong to the
+    application.
 
     With --superuser, search_path is empty, so that a function left by the application's owner cannot run with your
     rights. Write the schema: public.orders, \\dt public.*, CREATE EXTENSION pg_stat_statements SCHEMA public.
@@ -82,26 +94,37 @@ def psql(
     Examples:
       haop psql
       haop psql --standby -c "SELECT pg_is_in_recovery()"
-      haop psql db2 -- --csv --file report.sql
+      haop psql -tAc "SELECT count(*) FROM orders"
+      haop psql db2 --csv -v ON_ERROR_STOP=1 -f report.sql
       haop psql --superuser -c "SELECT * FROM pg_stat_replication"
       haop psql < changes.sql
     """
     from haop.connect import psql as operation
+    from haop.model.settings import SUPERUSER
 
+    cluster = _open_as_same_user(ctx)
+    spec, given = cluster.project.spec, ctx.meta[_PSQL_OPTIONS]
+    if node in {spec.database, "postgres"} - {each.name for each in spec.nodes} and not database:  # psql DBNAME
+        node, database = None, node
     if sum((node is not None, primary, standby)) > 1:
         raise Refused("give only one of: a node, --primary, --standby")
-    cluster = _open_as_same_user(ctx)
+    if superuser and username not in {None, SUPERUSER}:
+        raise Refused(f"--superuser is the role {SUPERUSER}, not {username}", hint="omit --superuser or -U")
     role = operation.NodeRole.STANDBY if standby else operation.NodeRole.PRIMARY
     chosen = cluster.require_node(node) if node else operation.choose(cluster, role)
-    arguments = [f"--command={sql}" for sql in command or []] + ([f"--dbname={database}"] if database else [])
-    run = partial(operation.psql, cluster, chosen, [*arguments, *ctx.meta[_PSQL_OPTIONS]])
-    if cluster.project.spec.compatibility.psql_superuser:
+    if given.has("-l", "--list"):  # psql would connect to the database postgres, which is closed to the owner
+        database = database or spec.database
+    if not cluster.runtime.psql():
+        _bring_file_into_container(given)
+    login = [f"--{name}={value}" for name, value in (("dbname", database), ("username", username)) if value]
+    run = partial(operation.psql, cluster, chosen, [*login, *given.for_psql()])
+    if spec.compatibility.psql_superuser:
         operation.require_safe_public(cluster, chosen)
         code = run(superuser=True)
-    elif superuser:
+    elif superuser or username == SUPERUSER:
         code = _psql_as_superuser(run)
     else:
-        code = _psql_as_owner(run, cluster.project.spec.owner)
+        code = _psql_as_owner(run, username or spec.owner)
     if code:
         raise typer.Exit(1)
 
@@ -198,6 +221,24 @@ def dsn(
     typer.echo(text)
     for remark in (*_dsn_remarks(target, form, origin), *(_script_remarks(cluster, target) if script else ())):
         ERR.print(remark, style="dim", soft_wrap=True)
+
+
+def _bring_file_into_container(given: "PsqlArguments") -> None:
+    """A container does not see this machine's files, so the file of -f becomes standard input."""
+    files = [(name, path) for name, path in given.options if name in {"-f", "--file"} and path]
+    if len(files) > 1 or given.has("-o", "--output", "-L", "--log-file"):
+        raise Refused(
+            "this machine has no psql, and the one in the node's container cannot use these files",
+            hint="redirect instead: cat a.sql b.sql | haop psql > result.txt",
+        )
+    for name, path in files:
+        if path != "-":
+            try:
+                with Path(path).open("rb") as file:
+                    os.dup2(file.fileno(), 0)
+            except OSError as error:
+                raise Refused(f"cannot read {path}: {error.strerror}") from error
+            given.options[given.options.index((name, path))] = (name, "-")
 
 
 def _psql_as_superuser(run: "Callable[..., int]") -> int:

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.json_output import error_keys
 from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
 from haop.errors import HaopError
 
@@ -77,9 +78,10 @@ def check(
     cluster = open_cluster(ctx)
     try:
         _show(cluster.project.spec, operation(cluster, Steps(), contents=contents, url=url), as_json=as_json)
-    except HaopError:
+    except HaopError as error:
         if as_json:
-            console.print_json(check_table.no_primary_document(cluster.project.spec, observe(cluster)))
+            document = check_table.no_primary_document(cluster.project.spec, observe(cluster))
+            console.print_json(document | error_keys(error.message, error.hint, error.exit_code))
         raise
 
 

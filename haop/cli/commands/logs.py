@@ -1,16 +1,18 @@
 """logs, events: server logs and the audit trail."""
 
+import re
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from haop.cli.options import JsonOption, load_project, node_option, open_cluster
+from haop.cli.options import JsonOption, load_project, node_argument, node_option, open_cluster
 from haop.errors import Refused
 
 if TYPE_CHECKING:
     from datetime import datetime
 
 SinceOption = Annotated[str | None, typer.Option(metavar="10m", help="Only entries of the last 30s, 10m, 2h.")]
+UntilOption = Annotated[str | None, typer.Option(metavar="5m", help="Only entries up to then; written as for --since.")]
 
 
 def register(app: typer.Typer) -> None:
@@ -20,11 +22,17 @@ def register(app: typer.Typer) -> None:
 
 def logs(
     ctx: typer.Context,
+    names: Annotated[list[str] | None, node_argument("Only these nodes or services.", many=True)] = None,
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Show new entries as they are written, until Ctrl-C.")
     ] = False,
     node: Annotated[list[str] | None, node_option("Only this node, or a service such as etcd-h1; repeatable.")] = None,
     since: SinceOption = None,
+    until: UntilOption = None,
+    tail: Annotated[
+        str, typer.Option("--tail", "-n", "--last", metavar="N", help="Only the last N entries, of all nodes together.")
+    ] = "all",
+    timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Also show date and time zone.")] = False,
     level: Annotated[
         Literal["info", "notice", "warning", "error", "fatal", "panic"] | None,
         typer.Option(help="Only entries of this severity or higher."),
@@ -39,17 +47,19 @@ def logs(
     \b
     Examples:
       haop logs --since 10m --level warning
-      haop logs -f --node db1
+      haop logs -f --tail 20 db1
+      haop logs --since 2h --until 1h
     """
     from haop.cli.output import console
     from haop.operations.logs import collapse_repeats, merged
 
     cluster = open_cluster(ctx)
-    start = _parse_since(since)
+    start, end = _period(since, until)
+    last = _count(tail)
     if follow:
         console.start_following()
     colours = _colours([n.name for n in cluster.project.spec.nodes])
-    lines = merged(cluster, node or [], follow=follow, since=start, level=level)
+    lines = merged(cluster, (names or []) + (node or []), follow=follow, since=start, until=end, last=last, level=level)
     for line, times in ((line, 1) for line in lines) if as_json or follow else collapse_repeats(lines):
         if as_json:
             console.print_line(
@@ -63,13 +73,16 @@ def logs(
                 }
             )
         else:
-            console.print_log(line, colours.get(line.node, "bold"), times)
+            console.print_log(line, colours.get(line.node, "bold"), times, dated=timestamps)
 
 
 def events(
     ctx: typer.Context,
     since: SinceOption = None,
-    last: Annotated[int | None, typer.Option(metavar="N", min=1, help="Only the last N events.")] = None,
+    until: UntilOption = None,
+    last: Annotated[
+        int | None, typer.Option("--last", "--tail", "-n", metavar="N", min=1, help="Only the last N events.")
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Show the audit trail: who ran which command, and its result.
@@ -94,7 +107,8 @@ def events(
 
     project = load_project(ctx)
     warn = partial(typer.secho, fg="yellow", err=True)
-    for event in logs.events(project, since=_parse_since(since), last=last, warn=warn):
+    start, end = _period(since, until)
+    for event in logs.events(project, since=start, until=end, last=last, warn=warn):
         if as_json:
             at = event.at.isoformat(timespec="milliseconds")
             console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))
@@ -105,22 +119,35 @@ def events(
             )
 
 
-def _parse_since(since: str | None) -> "datetime | None":
+def _period(since: str | None, until: str | None) -> "tuple[datetime | None, datetime | None]":
+    start, end = _moment("--since", since), _moment("--until", until)
+    if start and end and end < start:
+        raise Refused(f"--until {until} is before --since {since}", hint="swap them")
+    return start, end
+
+
+def _count(tail: str) -> int | None:
+    """None is all entries; docker compose also writes that as -1."""
+    if tail in {"all", "-1"}:
+        return None
+    if not re.fullmatch("[0-9]{1,18}", tail):
+        raise Refused(f"--tail: {tail!r} is not a number of entries", hint="for example --tail 100, or --tail all")
+    return int(tail)
+
+
+def _moment(option: str, text: str | None) -> "datetime | None":
     from datetime import UTC, datetime, timedelta
 
-    try:
-        return datetime.now(UTC) - timedelta(seconds=_duration(since)) if since else None
-    except OverflowError as error:
-        raise Refused(f"--since: {since} is too long", hint="omit --since to show everything") from error
-
-
-def _duration(text: str) -> float:
     from haop.model.config.table import parse_duration
 
+    if not text:
+        return None
     try:
-        return parse_duration(f"{text}in" if text.endswith("m") else text)
+        return datetime.now(UTC) - timedelta(seconds=parse_duration(f"{text}in" if text.endswith("m") else text))
+    except OverflowError as error:
+        raise Refused(f"{option}: {text} is too long", hint=f"omit {option} to show everything") from error
     except ValueError as error:
-        raise Refused(f"--since: {error}") from error
+        raise Refused(f"{option}: {error}") from error
 
 
 def _colours(nodes: list[str]) -> dict[str, str]:

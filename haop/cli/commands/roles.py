@@ -15,9 +15,12 @@ from haop.cli.options import (
     node_argument,
     open_cluster,
 )
+from haop.errors import Refused
 
 if TYPE_CHECKING:
     from haop.engines.base import EventCallback, Promotion, Salvage
+
+_StandbyArgument = Annotated[str | None, node_argument("The same as --to.", optional=True)]
 
 
 def register(app: typer.Typer) -> None:
@@ -29,6 +32,7 @@ def register(app: typer.Typer) -> None:
 
 def switchover(
     ctx: typer.Context,
+    node: _StandbyArgument = None,
     to: ToOption = None,
     force: Annotated[
         bool, typer.Option("--force", help="With a pooler: end transactions that outlast its pause_timeout.")
@@ -49,11 +53,12 @@ def switchover(
     \b
     Examples:
       haop switchover --dry-run
-      haop switchover --to db2 --yes
+      haop switchover db2 --yes
     """
     from haop.cli.output.console import OUT, Steps, print_json
     from haop.operations import switchover as operation
 
+    to = _standby(node, to)
     cluster = open_cluster(ctx, changing=None if dry_run else "switchover")
     plan = operation.plan(cluster, to)
     summary = f"stop {plan.old}, promote {plan.new}, make {plan.old} its standby"
@@ -79,6 +84,7 @@ def switchover(
 
 def failover(
     ctx: typer.Context,
+    node: _StandbyArgument = None,
     to: ToOption = None,
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="Promote even if acknowledged writes may be lost.")
@@ -102,11 +108,12 @@ def failover(
     \b
     Examples:
       haop failover --dry-run
-      haop failover --to db2 --yes
+      haop failover db2 --yes
     """
     from haop.cli.output.console import OUT, print_json
     from haop.operations import failover as operation
 
+    to = _standby(node, to)
     cluster = open_cluster(ctx, changing=None if dry_run else "failover")
     plan = operation.plan(cluster, to, accept_loss=accept_loss)
     summary = _summary(plan)
@@ -227,6 +234,12 @@ def rebuild(
         )
     else:
         OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
+
+
+def _standby(node: str | None, to: str | None) -> str | None:
+    if None not in {node, to} and node != to:
+        raise Refused(f"two standbys are named: {node} and {to}", hint="name only the one to promote")
+    return to if node is None else node
 
 
 def _confirm_failover(plan: "Promotion", question: str, *, assume: bool) -> None:

@@ -127,7 +127,7 @@ def history(
 
 def show(
     ctx: typer.Context,
-    drill: Annotated[str, typer.Argument(metavar="ID", help="Id of the drill, the beginning of its id, or: last.")],
+    drill: Annotated[str, typer.Argument(metavar="[ID]", help="Id of the drill, or the beginning of its id.")] = "last",
     rows: Annotated[
         bool, typer.Option("--rows", help="List each row that is not as acknowledged, and where its WAL is.")
     ] = False,
@@ -143,7 +143,7 @@ def show(
 
     \b
     Examples:
-      haop drill show last
+      haop drill show
       haop drill show 20260131T0915 --json
       haop drill show last --rows
       haop drill show last --history > history.edn

@@ -20,6 +20,7 @@ from rich.spinner import Spinner
 from rich.style import Style
 from rich.text import Text
 
+from haop.cli.json_output import print_document
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
 from haop.system.waiting import meanwhile
@@ -64,7 +65,7 @@ def warn(message: str, hint: str | None) -> None:
 
 def print_json(document: Any) -> None:
     """Write one JSON document to standard output."""
-    sys.stdout.write(json.dumps(document, indent=2, default=str) + "\n")
+    print_document(document)
 
 
 def print_line(document: Any) -> None:
@@ -73,10 +74,11 @@ def print_line(document: Any) -> None:
     sys.stdout.flush()
 
 
-def print_log(line: LogLine, colour: str, times: int = 1) -> None:
+def print_log(line: LogLine, colour: str, times: int = 1, *, dated: bool = False) -> None:
     """Print a log entry and its repeat count; continuation lines are indented."""
     style = {"warning": "yellow", "error": "red", "fatal": "bold red", "panic": "bold red"}.get(line.level, "")
-    when = line.at.astimezone().strftime("%H:%M:%S.%f")[:-3]
+    at = line.at.astimezone()
+    when = at.isoformat(timespec="milliseconds") if dated else at.strftime("%H:%M:%S.%f")[:-3]
     client, (first, *more) = f" {line.client}:" if line.client else "", line.message.splitlines() or [""]
     message = "\n    ".join([f"{first} ({times} times)" if times > 1 else first, *more])
     print_plain(
@@ -115,6 +117,9 @@ class Steps:
         try:
             with self._spinner(title, started, details) if live else self._reminder(title, started, details):
                 yield details.append
+        except KeyboardInterrupt:
+            self._print("interrupted", "yellow", title, started)
+            raise
         except BaseException:
             self._print(failed, "red", title, started)
             raise

@@ -78,7 +78,7 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
     count = 0
     for last in (_LINES_AT_FIRST, None):
         lines = [*containers.log(name, None, follow=False, last=last)]
-        entries = [*log.parse(lines, name)]
+        entries = [*_parse(lines, name)]
         if last is None or len(lines) < last:
             yield from reversed(entries[: len(entries) - count])
             return

@@ -1,0 +1,137 @@
+"""What people type from the habit of `docker compose`: other names of commands, and hints for what haop lacks."""
+
+from collections.abc import Container, Sequence
+from typing import Any
+
+import typer
+
+from haop.errors import Refused
+
+# typer vendors click, so its exception classes are reachable only through typer's own.
+UsageError: Any = typer.BadParameter.__base__
+
+_FOLDER = "name the folder of haop.toml and .env instead: haop -C DIR status"
+_ONE_NODE = "for one node: haop restart NODE"
+_COLOUR = "to turn colours off: NO_COLOR=1 haop logs"
+_TIMEOUT = "omit it: each step has a deadline of its own"
+_PRUNE = "to remove what haop.toml no longer lists, with its data: haop up --prune"
+_IMAGES = "haop up pulls and builds the images that are missing, and no others"
+_START = f"to start every node that is stopped: haop up; {_ONE_NODE}"
+_STOP = f"to stop the whole cluster and keep its data: haop down; {_ONE_NODE}"
+_EXEC = "for SQL on a node: haop psql NODE; to see the nodes: haop status"
+_DRILL = "to rehearse the failure of a node: haop drill list"
+
+# By the words after `haop`, then by each command or option that does not exist there. "" is a surplus argument.
+_HINTS = {
+    "": {
+        "start create unpause": _START,
+        "stop": _STOP,
+        "kill pause": f"{_STOP}; {_DRILL}; to pause automatic failover: haop guard pause",
+        "rm": "to stop the cluster: haop down; to delete its data as well: haop down --volumes",
+        "exec run attach shell sh bash": _EXEC,
+        "cp": "to run a file: haop psql < FILE; to copy a table, use \\copy in: haop psql",
+        "config convert": "the configuration is haop.toml; to check it and stack/: haop render --check",
+        "build pull images": _IMAGES,
+        "top stats watch": "haop status --watch",
+        "ls list wait health volumes": "haop status",
+        "port": "the address for applications: haop dsn; that of each node: haop status",
+        "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
+        "reload": "to apply haop.toml and .env: haop up",
+        "promote": "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
+        "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
+        "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,
+        "--ansi --no-ansi --no-color": _COLOUR,
+        "--progress": "for less output: haop -q up",
+        "--json": "put it after the command: haop status --json",
+        "-V": "haop version",
+    },
+    "up": {
+        "": f"haop up starts the whole cluster, and changes only what differs; {_ONE_NODE}",
+        "--build --no-build --pull --quiet-pull": f"omit it: {_IMAGES}",
+        "--force-recreate": "haop up recreates what has changed; to restart all nodes: haop restart --rolling",
+        "--no-recreate --no-deps": "omit it: haop up changes only what differs, and asks before a restart",
+        "-V --renew-anon-volumes": "to replace the data of a standby: haop rebuild NODE",
+        "--remove-orphans": _PRUNE,
+        "--scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
+        "--no-start --dry-run": "to see what would change in stack/: haop render --check",
+        "--attach --abort-on-container-exit -w --watch": "haop up, then: haop logs -f",
+        "-t --timeout --wait-timeout": _TIMEOUT,
+    },
+    "down": {
+        "": f"haop down stops the whole cluster; {_ONE_NODE}; {_DRILL}",
+        "--remove-orphans": _PRUNE,
+        "--rmi": "haop down keeps the images; to remove one: docker image rm",
+        "-t --timeout": _TIMEOUT,
+    },
+    "restart": {
+        "": "name one node, or none for all: haop restart --rolling",
+        "--no-deps": "omit it: haop restart NODE restarts only that node",
+        "-t --timeout": _TIMEOUT,
+    },
+    "status": {
+        "": "haop status shows all nodes; for a script: haop status --json",
+        "--format -q --quiet --services --filter --status --no-trunc": "for a script: haop status --json",
+    },
+    "logs": {
+        "--no-log-prefix": "for the messages alone: haop logs --json | jq -r .message",
+        "--index": "name the node: haop logs NODE",
+    },
+    "events": {"": "for one node's log: haop logs NODE", "-f --follow": "to watch the cluster: haop status --watch"},
+    "psql": {"": "name one node; the database and the role are options: haop psql NODE -d DATABASE -U ROLE"},
+    "version": {"--short -f --format": "haop version"},
+    "drill": {"kill stop pause partition switchover": "a drill by its name: haop drill run NAME; all: haop drill list"},
+    "guard": {
+        "start up restart": "to start the guard: haop up",
+        "logs log": "its log is .haop/guard/log; what it did: haop events",
+        "ps": "haop guard status",
+    },
+}
+
+
+def translate(words: Sequence[str]) -> list[str]:
+    """A command and its arguments, in haop's own words.
+
+    >>> translate(["ps", "--json"]), translate(["help", "up"])
+    (['status', '--json'], ['up', '--help'])
+    """
+    first, *rest = words
+    if first == "help":
+        return [*(translate(rest) if rest else ()), "--help"]
+    return ["status" if first == "ps" else first, *rest]
+
+
+def unknown_command(ctx: Any, name: str, known: Container[str]) -> Refused | None:
+    """The error that names haop's form of a command; None if the command exists, or has no such form."""
+    hint = _hint(ctx, name) if name and name not in known else None
+    return Refused(f"there is no command '{name}'", hint=hint) if hint else None
+
+
+def misuse(error: Any) -> Refused | None:
+    """For a `UsageError` about an option or a surplus argument, the error that names haop's form; None if none does."""
+    if (ctx := error.ctx) is None:
+        return None
+    hint = None
+    if type(error) is UsageError:
+        hint = _hint(ctx, "")
+    elif (option := getattr(error, "option_name", None)) and option not in _options(ctx):
+        hint = _hint(ctx, option) or _general_hint(ctx, option)
+    return Refused(error.format_message(), hint=hint) if hint else None
+
+
+def _hint(ctx: Any, word: str) -> str | None:
+    return next((hint for words, hint in _HINTS.get(_words(ctx), {}).items() if word in words.split(" ")), None)
+
+
+def _general_hint(ctx: Any, option: str) -> str | None:
+    if option in _options(ctx.find_root()):
+        return f"put it before the command: haop {'-C DIR' if option == '-C' else option} {_words(ctx)}"
+    return _COLOUR if option == "--no-color" else None
+
+
+def _options(ctx: Any) -> set[str]:
+    return {option for parameter in ctx.command.params for option in parameter.opts}
+
+
+def _words(ctx: Any) -> str:
+    """The command, without the program's name."""
+    return f"{_words(ctx.parent)} {ctx.info_name}".strip() if ctx.parent else ""
