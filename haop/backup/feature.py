@@ -22,6 +22,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
+_MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
 _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
@@ -121,6 +122,14 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
             node=Archive.name,
             message=f"the last scheduled backup failed: {found.backup_error}",
             hint="try again: haop backup",
+        )
+    if scheduled and found.newest and now - found.newest > _MAX_BACKUP_AGE:
+        yield Finding(
+            code="backup-old",
+            severity=Severity.INFO,
+            node=Archive.name,
+            message=f"the newest backup is {elapsed(found.newest, now)} old, although one is scheduled every day",
+            hint="see why: haop logs --node backup; take one: haop backup",
         )
     # Either can fail alone: WAL may be copied while backups are not.
     late = any(

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from haop.cluster import limits
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.checks.containers import CONTAINERS
@@ -33,8 +34,8 @@ class Examination:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """All findings, errors first."""
-        findings = (finding for diagnosis in self.diagnoses for finding in diagnosis.findings)
+        """All findings, each problem once, errors first."""
+        findings = limits.without_repeats([each for diagnosis in self.diagnoses for each in diagnosis.findings])
         return tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
 
     @property

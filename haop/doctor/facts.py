@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from haop.cluster.trends import History
 from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ContainerFacts, DiskFacts, EtcdMemberFacts, Gap, HostFacts, MachineFacts, ServerFacts
@@ -68,6 +69,7 @@ class Facts:
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: its expiry
     pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
+    history: History = field(default_factory=lambda: History((), 0.0))  # of the disks
 
     @property
     def status(self) -> ClusterStatus | None:

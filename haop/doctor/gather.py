@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import partial
 from typing import TypeAlias, TypeVar
 
-from haop.cluster import Cluster, certificate_expiry
+from haop.cluster import Cluster, certificate_expiry, trends
 from haop.doctor import gather_hosts, gather_project
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
@@ -63,6 +63,7 @@ def gather(project: Project) -> Facts:
         certificates=_with_one_reason(expiries, servers),
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
+        history=trends.read(project),
     )
 
 

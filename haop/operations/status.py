@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from haop.cluster import Cluster, access, disks
+from haop.cluster import Cluster, access, capacity, disks, limits
 from haop.cluster.feature import features
 from haop.model import external_files
 from haop.model.finding import Finding, Severity
@@ -38,6 +38,7 @@ def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None
     """
     nodes = {node.name for node in cluster.project.spec.nodes}
     problems = (f for f in assessment.findings if f.severity is Severity.ERROR or f.severity is Severity.WARNING)
+    problems = (f for f in problems if f.code not in limits.DANGER_CODES)
     return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)
 
 
@@ -56,6 +57,7 @@ def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
             ),
         )
     findings += (*cluster.engine.findings(status), *access.findings(cluster, status), *disks.findings(cluster, status))
+    findings += tuple(capacity.findings(cluster, status))
     findings += tuple(finding for feature in features() for finding in feature.findings(cluster, status))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")

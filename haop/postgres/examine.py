@@ -7,9 +7,9 @@ from psycopg.rows import dict_row
 
 from haop.errors import ConnectionFailed
 from haop.model.diagnosis import HbaRule, ServerFacts
-from haop.model.server import Slot
 from haop.model.service import Endpoint
 from haop.model.settings import Pending
+from haop.postgres import stats
 from haop.postgres.connection import DISK_FULL, BoundedConnection, Login, Unanswered, connected, query
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -31,7 +31,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
         took = SYSTEM_CLOCK.monotonic() - asked
         assert row is not None
         rules = hba_rules(connection)
-        slots = tuple(Slot(**r) for r in cursor.execute(query("slots")))
+        slots = stats.slots(connection)
         pending = tuple(Pending(**r) for r in cursor.execute(query("pending")))
         collations = differing_collations(connection)
     clock = row.pop("clock")

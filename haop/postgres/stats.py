@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from psycopg.rows import dict_row
 
+from haop.model.server import Slot
 from haop.postgres.connection import BoundedConnection, query
 
 
@@ -30,6 +31,12 @@ def read(link: BoundedConnection, major: int) -> ServerStats:
     assert row
     assert checkpoints
     return ServerStats(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
+
+
+def slots(link: BoundedConnection) -> tuple[Slot, ...]:
+    """The replication slots, logical ones too. Raises the driver's errors."""
+    with link.cursor(row_factory=dict_row) as cursor:
+        return tuple(Slot(**row) for row in cursor.execute(query("slots")))
 
 
 def checkpoints_query(major: int) -> str:

@@ -215,6 +215,12 @@ def test_concurrent_lines_are_ambiguous_unless_the_older_has_the_last_commit(fou
     assert getattr(likely_production(active_lines(found)), "name", None) == chosen
 
 
+@pytest.mark.parametrize(("hours", "scheduled", "codes"), [(25, True, []), (27, True, ["backup-old"]), (27, False, [])])
+def test_scheduled_backup_is_old_after_26_hours(hours, scheduled, codes) -> None:
+    found = replace(health(), newest=NOW - timedelta(hours=hours))
+    assert [finding.code for finding in assess(found, NOW, has_primary=False, scheduled=scheduled)] == codes
+
+
 def test_archive_health_gives_backup_findings() -> None:
     late = health("failed no space left on device", "free 10 1000")
     found = {

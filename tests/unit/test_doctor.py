@@ -330,7 +330,9 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("log-long", both(spec(runtime="local"), project(log_bytes={"db1": 10 * MB, "db2": GB})), W, "db2", "1024 MB"),
     ("program-missing", machine(problems=(("Docker does not answer", "start it"),)), E, None, "Docker does not"),
     ("disk-short", both(place("db1", free_bytes=8 * GB), place("db2", free_bytes=8 * GB)), W, None, "db1, db2"),
-    ("disk-short", both(place("db1", filesystem="/dev/vdb", free_bytes=GB)), E, "db1", "1024 MB free"),
+    ("disk-short", both(place("db1", filesystem="/dev/vdb", free_bytes=GB)), E, "db1", "1.0 GB (1 %) free; WAL"),
+    ("disk-short", place("db1", filesystem="/dev/vdb", free_bytes=GB, size_bytes=5 * GB), E, "db1", "1024 MB free"),
+    ("disk-short", place("db1", filesystem="/dev/vdb", size_bytes=1000 * GB), Severity.INFO, "db1", "almost full"),
     ("memory-short", machine(memory_bytes=300 * MB), W, None, "256 MB of the machine's 300 MB"),
     ("memory-short", container("db1", memory_bytes=200 * MB), W, "db1", "128 MB of the 200 MB"),
     ("clock-skew", server("db2", skew_seconds=-3.0), W, "db2", "-3.0 s"),
@@ -438,8 +440,9 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "6 minutes or 6 months",
     ),
     ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
-    ("certificate-ends", certificate_expiry("db1", 30), W, None, "of db1 ends on"),
-    ("certificate-ends", certificate_expiry("etcd on h1", -1), E, None, "of etcd on h1 ended on"),
+    ("certificate-ends", certificate_expiry("db1", 30), W, "db1", "of db1 ends on"),
+    ("certificate-ends", certificate_expiry("db1", 2), E, "db1", "of db1 ends on"),
+    ("certificate-ends", certificate_expiry("etcd on h1", -1), E, "etcd on h1", "of etcd on h1 ended on"),
     ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),
     ("patroni-settings", patroni(ttl=20, retry_timeout=10), E, None, "is 25 s"),
     ("patroni-settings", patroni(failsafe_mode=False), W, None, "failsafe_mode is off"),
@@ -483,13 +486,19 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
 
 
 def test_every_finding_of_status_has_its_check() -> None:
-    status = ("operations/status.py", "cluster/access.py", "cluster/disks.py", "endpoint/findings.py")
+    status = (
+        "operations/status.py",
+        "cluster/access.py",
+        "cluster/disks.py",
+        "cluster/limits.py",
+        "endpoint/findings.py",
+    )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
     raised = finding_codes("engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
-    assert raised - {"restart-needed", "pooler-prepared-statements"} == {check.code for check in CLUSTER}, (
-        "checked elsewhere"
-    )
+    assert raised - {"restart-needed", "pooler-prepared-statements", "disk-short", "certificate-ends"} == {
+        check.code for check in CLUSTER
+    }, "checked elsewhere"
 
 
 def test_adopted_anonymous_volume_passes_if_named_in_haop_toml() -> None:

@@ -48,6 +48,9 @@ _ARCHIVE = "If archive_command hangs, WAL fills the disk and every shutdown is d
 _OUTSIDE = "Two servers that write to the same folder destroy it; data outside the volume is lost with the container."
 _TLS = "Without TLS, every row is readable on the network (PostgreSQL's manual, 'Secure TCP/IP Connections with SSL')."
 _LAG = "Lag is measured in bytes: lag in seconds grows on an idle cluster."
+_WRAPAROUND = "Without it, writes end (PostgreSQL's manual, 'Preventing Transaction ID Wraparound Failures')."
+_VACUUM = "Vacuum removes no row that an open transaction may still see."
+_CONNECTIONS = "A server without a free connection refuses new clients."
 _TIMELINE = "'requested timeline is not a child of this server's history'."
 
 
@@ -160,6 +163,14 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),
     _check("disk-full", "every server can write to its disk", "A server with a full disk still answers.", _node_gaps),
+    _check("disk-filling", "no disk will be full within a day", "A full disk stops the primary.", _node_gaps),
+    _check("slot-growing", "no slot retains much WAL", "A slot retains WAL until its reader has it.", _node_gaps),
+    _check("transaction-id-age", "vacuum freezes old rows in time", _WRAPAROUND, _primary_gaps),
+    _check("long-transaction", "no transaction has been open for long", _VACUUM, _primary_gaps),
+    _check("connections-high", "every node has connections to spare", _CONNECTIONS, _node_gaps),
+    _check("connections-short", "no node is about to refuse clients", _CONNECTIONS, _node_gaps),
+    _check("deadlocks", "deadlocks are rare", "Each deadlock ends a transaction with an error.", _node_gaps),
+    _check("checkpoints-forced", "checkpoints come on time", "Each checkpoint makes writes slower.", _primary_gaps),
     _check("sync-unsatisfied", "there is a synchronous standby", _SYNC, _primary_gaps),
     _check("zero-loss-off", "commits wait for the archive", _ZERO_LOSS, _primary_gaps),
     _check(
@@ -171,6 +182,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("backup-anew", "all earlier backups are there", "A disk that is not mounted looks like an empty folder."),
     _check("backup-behind", "the archive has the newest WAL", "What is not archived cannot be restored."),
     _check("backup-failed", "the last backup succeeded", _BACKUP),
+    _check("backup-old", "the scheduled backups are taken", _BACKUP),
     _check("backup-untested", "the last test restored a backup", "Only a restore proves that a backup works."),
     _check("offsite-failed", "the backups are copied elsewhere", "A fire destroys the machine with all its disks."),
     _check("backup-second-writer", "one cluster writes to the repository", _WRITERS),

@@ -1,13 +1,13 @@
 """Checks of the machine: programs, disks, memory, clocks."""
 
-from collections import defaultdict
 from functools import partial
 
+from haop.cluster import limits
+from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import (
     Check,
     ContainerFacts,
-    DiskFacts,
     Gap,
     Group,
     Results,
@@ -16,6 +16,7 @@ from haop.model.diagnosis import (
     error,
     warning,
 )
+from haop.model.finding import Severity
 
 _check = partial(checking, Group.MACHINE)
 
@@ -43,21 +44,22 @@ def program_missing(facts: Facts) -> Results:
     why=("A full disk stops the primary: 57 MB of data kept 40 GB of WAL."),
 )
 def disk_short(facts: Facts) -> Results:
-    """A disk that WAL can fill within its limits. Nodes on one disk share its space."""
+    """A disk that is almost full by the rule of `haop status`, or that WAL can fill within its limits."""
     yield from facts.server_gaps
     yield from (disk for disk in facts.disks.values() if isinstance(disk, Gap))
-    nodes: dict[str, list[str]] = defaultdict(list)
-    for name in facts.reachable_servers:
-        if isinstance(disk := facts.disks.get(name), DiskFacts):
-            nodes[disk.filesystem].append(name)
-    for names in nodes.values():
-        free = min(disk.free_bytes for name in names if isinstance(disk := facts.disks[name], DiskFacts))
-        growth = sum(_wal_growth(facts.reachable_servers[name]) for name in names)
-        if free >= growth:
-            continue
-        message = f"{free // _MB} MB free on the disk of {', '.join(names)}; WAL may grow by {growth // _MB} MB"
-        hint = "free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up"
-        yield (error if free < growth / 4 else warning)(message, node=names[0] if len(names) == 1 else None, hint=hint)
+    for names, disk in limits.distinct_disks(facts.spec, facts.disks):
+        short = next((f for f in limits.disk(names, disk, facts.history) if f.code == "disk-short"), None)
+        growth = sum(_wal_growth(server) for name, server in facts.reachable_servers.items() if name in names)
+        if (free := disk.free_bytes) < growth:
+            space = short.message if short else f"{free // _MB} MB free on the disk of {', '.join(names)}"
+            is_error = free < growth / 4 or (short and short.severity is Severity.ERROR)
+            yield (error if is_error else warning)(
+                f"{space}; WAL may grow by {growth // _MB} MB",
+                node=names[0] if len(names) == 1 else None,
+                hint="free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up",
+            )
+        elif short:
+            yield symptom(short)
 
 
 def _wal_growth(server: ServerFacts) -> int:

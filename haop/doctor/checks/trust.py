@@ -2,18 +2,19 @@
 
 import re
 from collections.abc import Iterator
-from datetime import timedelta
+from dataclasses import replace
 
+from haop.cluster import limits
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, error, info, warning
+from haop.model.diagnosis import Check, Gap, Group, Results, checking, info, warning
+from haop.model.finding import Severity
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 
 _CODE = "The files in a project's folder decide what haop runs, and as which user."
 _SAFE_POOLER = (1, 26, 1)
 _PATCHED_POOLERS = {"12": 2}  # the release of Debian, and the first of its updates that has the fix
-_SOON = timedelta(days=90)
 _PATH = (
     "A superuser runs the first function that the search_path finds, with all rights (PostgreSQL's manual, "
     "'Writing SECURITY DEFINER Functions Safely'; CVE-2018-1058)."
@@ -125,15 +126,10 @@ def _database_gaps(facts: Facts) -> Iterator[Gap]:
     why="Clients that verify the server refuse one whose certificate has ended.",
 )
 def certificate_expiry(facts: Facts) -> Results:
-    """Certificates that have expired, or will within three months; `haop up` renews them a year before."""
-    now = SYSTEM_CLOCK.now()
-    for name, expiry in facts.certificates.items():
-        if isinstance(expiry, Gap):
-            yield expiry
-        elif expiry < now:
-            yield error(f"the certificate of {name} ended on {expiry:%Y-%m-%d}", hint="renew it: haop down; haop up")
-        elif expiry < now + _SOON:
-            yield warning(f"the certificate of {name} ends on {expiry:%Y-%m-%d}", hint="renew it: haop up")
+    """The rule of `haop status`. Here a warning changes no exit code, so its information is one."""
+    yield from (expiry for expiry in facts.certificates.values() if isinstance(expiry, Gap))
+    for found in map(symptom, limits.certificates(facts.certificates, SYSTEM_CLOCK.now())):
+        yield replace(found, severity=Severity.WARNING) if found.severity is Severity.INFO else found
 
 
 @checking(
