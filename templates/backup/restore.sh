@@ -197,7 +197,10 @@ replay() {
     "${bin}pg_controldata" "$folder" | awk -F ': *' '
         /^(max_locks_per_xact|track_commit_timestamp) setting/ { sub(/xact/, "transaction", $1); sub(/ setting/, "", $1); print $1 " = " $2 }
         /^max_prepared_xacts/ { print "max_prepared_transactions = " $2 + 1000 }  # it may have been raised since' >"$private/conf"
-    if [ "$(uname)" = Linux ]; then echo 'recovery_init_sync_method = syncfs' >>"$private/conf"; fi
+    # mmap: systemd removes the other kinds of shared memory when the server's user logs out (RemoveIPC).
+    if [ "$(uname)" = Linux ]; then
+        printf '%s\n' 'recovery_init_sync_method = syncfs' 'dynamic_shared_memory_type = mmap' >>"$private/conf"
+    fi
     # shellcheck disable=SC2016 # the shell of restore_command expands it
     HAOP_SCRIPT=$0 "${bin}postgres" -D "$folder" -c "config_file=$private/conf" -c "hba_file=$private/hba" -c ident_file=/dev/null \
         -c listen_addresses= -c "unix_socket_directories=$private" -c hot_standby=off -c fsync=off \
