@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.guard import process
+from haop.guard import boot, cron, process
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
@@ -17,6 +17,7 @@ class GuardFeature(Feature):
         project = cluster.project
         if guard_hold.down_since(project):
             guard_hold.resume(project)
+        cron.verify(project)
         guard = process.running_guard(project)
         is_working = guard is not None and process.works(project, guard)
         if cluster.guarded == is_working and process.is_current(project, guard):
@@ -28,6 +29,13 @@ class GuardFeature(Feature):
         """Findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded or not any(status.reachable):
             return
+        if not boot.starter(cluster.project):
+            # Without a hint, which would change the exit code of `haop status --strict`.
+            yield Finding(
+                code="guard-not-installed",
+                severity=Severity.INFO,
+                message="the guard will not survive a reboot; to start it at boot: haop guard install",
+            )
         if (guard := process.running_guard(cluster.project)) is None:
             yield Finding(
                 code="guard-absent",

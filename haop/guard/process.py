@@ -285,6 +285,12 @@ def stop(project: Project) -> GuardProcess | None:
     return running
 
 
+def require_guard(project: Project) -> None:
+    """Raise `Refused` if the deployment has no guard."""
+    if not project.spec.deployment.has_guard:
+        raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
+
+
 def argv(project: Project) -> tuple[str, ...]:
     """The command line of a guard in the background; it imports nothing from its working directory."""
     return (sys.executable, "-P", "-m", "haop.cli.guard_process", str(project.root))

@@ -4,8 +4,8 @@ At most one guard is running: a guard that `haop up` started in the background i
 replace the guard of the unit. After a change of haop.toml `haop up` does replace it, until the next boot.
 """
 
-import hashlib
 import os
+import pwd
 import re
 import shutil
 import sys
@@ -13,10 +13,10 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.guard import process
+from haop.guard import private_file, process
 from haop.guard.process import GuardProcess
-from haop.project import Project
-from haop.system import privileges, state_file
+from haop.project import CONFIG, Project
+from haop.system import privileges
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
@@ -26,6 +26,8 @@ _PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
 _LOGIN_VARIABLES = ("HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR", "TMPDIR", "SSH_AUTH_SOCK")
 _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_booted(3))
 _SYSTEM_UNITS, _USER_UNITS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
+_SYSTEM_TARGET, _USER_TARGET = "multi-user.target", "default.target"
+_LINGERING = Path("/var/lib/systemd/linger")  # has a file for each user whose units run without a session
 _START_SECONDS = 30.0
 
 
@@ -35,8 +37,7 @@ def text(project: Project) -> str:
     Raises:
         Refused: the deployment has no guard; or the path or a variable has control characters, which could add lines.
     """
-    if not project.spec.deployment.has_guard:
-        raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
+    process.require_guard(project)
     if not str(project.root).isprintable():
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
     from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
@@ -47,44 +48,73 @@ def text(project: Project) -> str:
         "cluster": project.spec.name,
         "container": project.spec.deployment.in_containers,
         "command": " ".join(_quoted(word) for word in process.argv(project)),
+        # A variable is expanded only in command lines.
+        "mounts": " ".join(_quoted(str(each)).replace("$$", "$") for each in (project.root, sys.prefix)),
+        "config": _quoted(str(project.root / CONFIG)),
         "system": _is_system_unit(),
         "environment": [_quoted(f"{name}={variables[name]}") for name in _PUBLIC if variables.get(name)],
         "environment_file": str(_environment_file(project)).replace("%", "%%"),
         "user": owner.name if _is_system_unit() and owner else "",
-        "target": "multi-user.target" if _is_system_unit() else "default.target",
+        "target": _SYSTEM_TARGET if _is_system_unit() else _USER_TARGET,
     }
     return rendering.unit(values)
 
 
 def path(project: Project) -> Path:
     """The unit's file: a system unit for root, else a user unit."""
-    return (
-        _SYSTEM_UNITS if _is_system_unit() else _USER_UNITS.expanduser()
-    ) / f"haop-guard-{project.spec.name}.service"
+    return (_SYSTEM_UNITS if _is_system_unit() else _USER_UNITS.expanduser()) / _name(project)
+
+
+def is_running() -> bool:
+    """Whether systemd manages this machine."""
+    return _MANAGER.is_dir() and shutil.which("systemctl") is not None
+
+
+def enabled_unit(project: Project) -> Path | None:
+    """The project's unit that systemd starts at boot, whoever has installed it. Starts no program."""
+    places = [(_SYSTEM_UNITS, _SYSTEM_TARGET), *([(_USER_UNITS, _USER_TARGET)] if _lingers() else [])]
+    for folder, target in places if _MANAGER.is_dir() else ():
+        with suppress(OSError, RuntimeError):  # no such unit; no home folder
+            link = folder.expanduser() / f"{target}.wants" / _name(project)
+            if _is_written_for(project, link):
+                return folder.expanduser() / _name(project)
+    return None
+
+
+def outlive_logout() -> bool:
+    """Let this user's units start at boot and run after a logout, if the user may. Returns whether they do.
+
+    Otherwise systemd ends the unit's guard at the logout, and with it the nodes that the guard has started.
+    """
+    if _is_system_unit() or _lingers():
+        return True
+    try:
+        run(("loginctl", "--no-ask-password", "enable-linger", str(os.geteuid())))
+    except CommandFailed:
+        return False
+    return True
 
 
 def install(project: Project) -> GuardProcess:
     """Write the unit and its environment file, and start it; safe to repeat. Returns the running guard.
 
     Raises:
-        Refused: see `text`; or systemd is not running; or one of the two files exists and was edited.
+        Refused: see `text`; or one of the two files exists and was edited.
         HaopError: systemd rejects the unit, or the guard did not start; then the unit is removed again.
     """
     unit, wanted = path(project), text(project)
-    if not _MANAGER.is_dir() or not shutil.which("systemctl"):
-        raise Refused(
-            "systemd is not running, and haop supports no other service manager",
-            hint="start the guard at boot yourself: ExecStart in haop guard install --print shows the command",
-        )
     before = unit.read_text(encoding="utf-8") if unit.exists() else None
-    without_file = re.sub(r"(?m)^EnvironmentFile=.*\n", "", wanted)  # as haop 0.1.0 wrote it
-    if before not in {None, wanted, without_file}:
+    # As earlier releases wrote it.
+    without_mounts = re.sub(r"(?m)^(RequiresMountsFor|ExecStartPre)=.*\n", "", wanted)
+    without_file = re.sub(r"(?m)^EnvironmentFile=.*\n", "", without_mounts)
+    if before not in {None, wanted, without_mounts, without_file}:
         raise Refused(
             f"{unit} already exists, with other content than haop would write",
             hint="check it, then remove it: haop guard uninstall",
         )
     changed = _write_environment(project)
     unit.write_text(wanted, encoding="utf-8")
+    unit.chmod(0o644)  # the project's owner reads it in `haop status`, whatever root's umask is
     try:
         _systemctl("daemon-reload")
         if not _active(unit):
@@ -108,12 +138,14 @@ def uninstall(project: Project) -> Path | None:
     """Stop the unit's guard and remove the unit. Returns the removed file.
 
     Raises:
-        Refused: the unit was not written by haop for this project.
+        Refused: the unit was not written by haop for this project, or only root can remove it.
     """
     unit = path(project)
     if not unit.exists():
+        if other := enabled_unit(project):
+            raise Refused(f"only root can remove {other}", hint="sudo haop guard uninstall")
         return None
-    if _mark(project) not in unit.read_text(encoding="utf-8").partition("\n")[0]:
+    if not _is_written_for(project, unit):
         raise Refused(f"{unit} was not written for {project.root}", hint="if it is not needed, remove it by hand")
     with suppress(CommandFailed):  # systemd may never have loaded it
         _systemctl("disable", "--now", unit.name)
@@ -145,21 +177,9 @@ def _write_environment(project: Project) -> bool:
     Raises:
         Refused: it was edited.
     """
-    file = _environment_file(project)
-    before = file.read_text(encoding="utf-8", errors="replace") if file.exists() else None
-    if before is not None and before != _with_checksum(before.partition("\n")[2]):
-        raise Refused(
-            f"{file} was edited by hand",
-            hint="export its variables and remove it, then repeat the command",
-        )
     escaped = {name: re.sub(r'["\\`$]', r"\\\g<0>", value) for name, value in _variables(project).items()}
-    wanted = _with_checksum("".join(f'{name}="{value}"\n' for name, value in escaped.items()))
-    state_file.replace(file, wanted, mode=0o600)
-    return wanted != before
-
-
-def _with_checksum(lines: str) -> str:
-    return f"# Written by haop guard install; checksum {hashlib.sha256(lines.encode()).hexdigest()[:16]}\n{lines}"
+    lines = "".join(f'{name}="{value}"\n' for name, value in escaped.items())
+    return private_file.write(_environment_file(project), lines)
 
 
 def _needs_restart(project: Project) -> bool:
@@ -185,6 +205,20 @@ def _is_system_unit() -> bool:
     return os.geteuid() == 0
 
 
+def _lingers() -> bool:
+    with suppress(KeyError, OSError):  # a user ID without an account
+        return (_LINGERING / pwd.getpwuid(os.geteuid()).pw_name).exists()
+    return False
+
+
+def _name(project: Project) -> str:
+    return f"haop-guard-{project.spec.name}.service"
+
+
+def _is_written_for(project: Project, unit: Path) -> bool:
+    return unit.read_text(encoding="utf-8", errors="replace").partition("\n")[0].endswith(_mark(project))
+
+
 def _mark(project: Project) -> str:
     return f"Written by haop guard install for {project.root}"
 
@@ -198,7 +232,10 @@ def _active(unit: Path) -> bool:
 
 
 def _systemctl(*arguments: str) -> None:
-    run(("systemctl", *(() if _is_system_unit() else ("--user",)), *arguments))
+    if _is_system_unit():
+        run(("systemctl", *arguments))
+    else:  # it finds the user's systemd through this variable; after sudo the inherited one is missing, or root's
+        run(("systemctl", "--user", *arguments), environment={"XDG_RUNTIME_DIR": f"/run/user/{os.geteuid()}"})
 
 
 def _quoted(word: str) -> str:

@@ -60,7 +60,8 @@ def start_guard(cluster, **environment):
 
 
 def guard_findings(cluster):
-    return [finding for finding in status.observe(cluster).findings if finding.code.startswith("guard-")]
+    found = status.observe(cluster).findings
+    return [finding for finding in found if finding.code.startswith("guard-") and finding.code != "guard-not-installed"]
 
 
 def assert_reported_and_replaced(cluster, haop, reason):

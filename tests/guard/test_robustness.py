@@ -237,7 +237,8 @@ def test_slow_runtime_does_not_block_rejoin(shop: Cluster, monkeypatch: pytest.M
 
 
 def codes(cluster: Cluster) -> set[str]:
-    return {found.code for found in status.observe(cluster).findings if found.code.startswith("guard")}
+    found = {finding.code for finding in status.observe(cluster).findings if finding.code.startswith("guard")}
+    return found - {"guard-not-installed"}
 
 
 @pytest.mark.quick

@@ -4,6 +4,8 @@ systemd does not run where the tests run, so a fake `systemctl` implements what 
 unit's ExecStart with the unit's WorkingDirectory and environment.
 """
 
+import os
+import pwd
 import re
 import shlex
 import subprocess
@@ -17,13 +19,14 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.guard import process
+from haop.guard import boot, process
 from haop.guard import systemd as unit
 from haop.guard.actions import Actions
 from haop.guard.decide import Decision, Repair
 from haop.guard.problems import Problems
 from tests import support
 from tests.conftest import Haop
+from tests.guard.crontab import fake_crontab
 
 _SYSTEMCTL = """import os, re, shlex, signal, subprocess, sys, time
 from pathlib import Path
@@ -35,6 +38,14 @@ if (folder / "broken").exists() and words[0] == "enable":
     sys.exit("Failed to enable unit: Access denied")
 lines = [line.partition("=") for file in folder.glob("*.service") for line in file.read_text().splitlines()]
 settings = {{key: value for key, _, value in lines}}
+if "--user" in sys.argv and "XDG_RUNTIME_DIR" not in os.environ:
+    sys.exit("Failed to connect to bus: No medium found")
+if words[0] in ("enable", "disable"):
+    link = folder / f"{{settings['WantedBy']}}.wants" / words[1]
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    if words[0] == "enable":
+        link.symlink_to(folder / words[1])
 if words[0] == "is-active":
     sys.exit(0 if (folder / "active").exists() else 3)
 if words[0] == "restart":
@@ -74,7 +85,18 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(unit, "_MANAGER", tmp_path)
     monkeypatch.setattr(unit, "_SYSTEM_UNITS", tmp_path)
     monkeypatch.setattr(unit, "_USER_UNITS", tmp_path)
+    monkeypatch.setattr(unit, "_LINGERING", tmp_path)
     return tmp_path
+
+
+@pytest.fixture
+def as_user(systemd, monkeypatch):
+    """haop installs a user unit. `loginctl` lets the user linger, unless the file `forbidden` exists."""
+    monkeypatch.setattr(unit, "_is_system_unit", lambda: False)
+    name = pwd.getpwuid(os.geteuid()).pw_name
+    program = systemd / "bin" / "loginctl"
+    program.write_text(f"#!/bin/sh\ncd {systemd} && test ! -e forbidden && touch {name}\n")
+    program.chmod(0o755)
 
 
 def test_systemd_unit_install_replaces_guard_and_uninstall_removes_unit(shop: Cluster, systemd: Path) -> None:
@@ -116,7 +138,7 @@ def test_systemd_unit_gets_environment_from_private_file(shop, systemd, monkeypa
 
 def test_systemd_install_adds_environment_file_and_keeps_edits(shop, systemd):
     path, wanted = unit.path(shop.project), unit.text(shop.project)
-    path.write_text(re.sub(r"EnvironmentFile=.*\n", "", wanted))
+    path.write_text(re.sub(r"(EnvironmentFile|RequiresMountsFor|ExecStartPre)=.*\n", "", wanted))
     unit.install(shop.project)
     assert path.read_text() == wanted
     file = path.with_suffix(".env")
@@ -162,12 +184,50 @@ def test_systemd_unit_is_removed_if_enable_fails(shop: Cluster, systemd: Path) -
     process.ensure(shop.project)
 
 
-def test_install_without_systemd_is_refused_but_print_works(shop: Cluster, haop: Haop) -> None:
+def test_status_follows_the_unit(shop, systemd, as_user):
+    assert boot.starter(shop.project) is None
+    assert boot.install(shop.project).problem is None
+    assert boot.starter(shop.project) == "systemd"
+    lingering = systemd / pwd.getpwuid(os.geteuid()).pw_name
+    lingering.unlink()
+    assert boot.starter(shop.project) is None, "a user unit then starts only at a login"
+    lingering.touch()
+    subprocess.run(("systemctl", "disable", unit.path(shop.project).name), check=True)
+    assert boot.starter(shop.project) is None
+
+
+def test_user_who_may_not_linger_gets_cron_or_a_warning(shop, systemd, as_user, monkeypatch):
+    (systemd / "forbidden").touch()
+    crontab = fake_crontab(systemd / "bin")
+    boot.install(shop.project)
+    assert (boot.starter(shop.project), unit.path(shop.project).exists()) == ("cron", False)
+    boot.uninstall(shop.project)
+    assert crontab.read_text() == ""
+
+    monkeypatch.setattr("haop.guard.cron.is_available", lambda: False)
+    with pytest.raises(Refused, match="only while you are logged in"):
+        boot.install(shop.project, only_lasting=True)
+    assert not unit.path(shop.project).exists()
+    assert "ends at your logout" in boot.install(shop.project).problem[0]
+
+
+def test_unit_waits_for_the_mount_and_replaces_one_that_did_not(shop, systemd, as_user):
+    path, wanted = unit.path(shop.project), unit.text(shop.project)
+    settings = dict(line.split("=", 1) for line in wanted.replace("%%", "%").splitlines() if "=" in line)
+    assert shlex.split(settings["RequiresMountsFor"]) == [str(shop.project.root), sys.prefix]
+    subprocess.run(shlex.split(settings["ExecStartPre"].replace("$$", "$")), check=True, timeout=30)
+    path.write_text(re.sub(r"(RequiresMountsFor|ExecStartPre)=.*\n", "", wanted))
+    unit.install(shop.project)
+    assert path.read_text() == wanted
+
+
+def test_install_without_systemd_and_cron_is_refused_but_print_works(shop, haop, monkeypatch):
     root = str(shop.project.root)
-    if not unit._MANAGER.is_dir():
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", "/nowhere")
         refused = haop("-C", root, "guard", "install")
-        assert refused.code == 2
-        assert "systemd is not running" in refused.err
+    assert refused.code == 2
+    assert "systemd is not running, and cron is not installed" in refused.err
     printed = haop("-C", root, "guard", "install", "--print")
     assert printed.out == unit.text(shop.project)
     line = next(line for line in printed.out.splitlines() if line.startswith("ExecStart="))

@@ -6,6 +6,7 @@ import typer
 
 from haop.cli import options
 from haop.cli.commands import restore_options
+from haop.cli.commands.guard import offer_install
 from haop.cli.commands.restore_options import LineOption, LsnOption, NameOption, TimeOption
 from haop.cli.commands.setup import warn_about_git_clean
 from haop.cli.options import JsonOption, YesOption, confirm, node_argument, open_cluster
@@ -58,6 +59,9 @@ def up(
     terminal and without --yes it only lists what needs one. An interrupted drill or switchover is repaired first. At
     the end, every standby has replayed a token written on the primary. If haop up is killed, run it again to finish.
 
+    On a terminal it offers, once, to start the guard at boot (haop guard install). With --yes it neither asks nor
+    installs.
+
     \b
     Exit codes: 0 healthy, 1 failed partway, 2 refused, 3 degraded, 4 no primary or two primaries.
 
@@ -97,7 +101,11 @@ def up(
     assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune, accept_loss=accept_loss)
     if origin and (problem := origin.fetch_rest()):
         warn(problem, "they are still there: haop backup list --offsite")
-    show_started(cluster, assessment, as_json=as_json)
+    try:
+        show_started(cluster, assessment, as_json=as_json)
+    finally:  # also if the cluster is degraded
+        if assessment.status.primary and not (yes or as_json):
+            offer_install(ctx, cluster)
 
 
 def restart(

@@ -60,7 +60,7 @@ def demo(
         cleanup = [f"haop -C {shlex.quote(str(folder))} down --volumes"]
         try:
             with (step := start_step("up")):
-                cluster.up(step)
+                cluster.up(step, yes=True)  # a temporary cluster gets no offer to start at boot
             with (step := start_step("status")):
                 cluster.status(step)
             with _application(ctx, cleanup.insert, keep=keep) if web else nullcontext():

@@ -1,11 +1,15 @@
 """guard: automatic failover on one machine."""
 
 from dataclasses import asdict
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli.options import JsonOption, load_project, open_cluster
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.guard.boot import Installed
 
 _NOT_RUNNING = "guard not running: no automatic failover"
 
@@ -49,7 +53,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from haop.cli.output.console import OUT, print_json
     from haop.cli.output.status import findings_document
     from haop.errors import Refused
-    from haop.guard import process
+    from haop.guard import boot, cron, process
     from haop.model.text import one_line
     from haop.operations.status import observe
     from haop.project import guard_hold
@@ -62,6 +66,8 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     newest = (event for event in project.newest_events() if event.action.startswith("guard"))
     events = [*islice(newest, 5)][::-1]
     state, stalled = (process.status_of(project, guard), process.stalled(project, guard)) if guard else ({}, None)
+    cron.verify(project)
+    starter = boot.starter(project)
     if as_json:
         print_json(
             {
@@ -69,6 +75,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
                 "enabled": project.spec.guard.enabled,
                 "pid": guard.pid if guard else None,
                 "since": guard.since if guard else None,
+                "at_boot": starter,
                 "stalled": stalled,
                 "waits": idle_reason,
                 "sees": state,
@@ -86,6 +93,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
         lines = [
             f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
             f"priority: {guard.priority}" if guard else None,
+            f"at boot: started by {starter}" if starter else "at boot: not started; to change that: haop guard install",
             stalled and f"stalled: {stalled}; start a new guard: haop up",
             idle_reason and f"idle: {idle_reason}",
             runtime_problem and f"cannot fail over: {runtime_problem}; start a new guard: haop up",
@@ -186,53 +194,86 @@ def install(
     ctx: typer.Context,
     show: Annotated[bool, typer.Option("--print", help="Print the systemd unit, change nothing.")] = False,
 ) -> None:
-    """Install a systemd unit that starts the guard at boot.
+    """Let systemd or cron start the guard at boot.
 
-    systemd also restarts the guard if it is killed. Run as root, it installs a system unit in /etc/systemd/system. Run
-    as another user, it installs a user unit in ~/.config/systemd/user, which starts at boot only after `loginctl
-    enable-linger`.
+    Run as root, it installs a system unit in /etc/systemd/system. Run as another user, it installs a user unit in
+    ~/.config/systemd/user, and runs `loginctl enable-linger`, so that the unit runs without a login. systemd also
+    restarts a guard that was killed. Without systemd, or if lingering is not allowed, it adds an @reboot line to the
+    crontab of the project's owner.
 
-    The guard gets this command's variables for Docker, PostgreSQL's programs and proxies, from a file beside the unit
-    that only its owner can read. After they change: haop guard uninstall, then this command again.
+    The guard gets this command's variables for Docker, PostgreSQL's programs and proxies, from a file that only its
+    owner can read. After they change: haop guard uninstall, then this command again.
 
     \b
-    Exit codes: 0 running, 2 no systemd, or a unit of that name exists that haop did not write.
+    Exit codes: 0 installed, 2 neither systemd nor cron, or a unit of that name exists that haop did not write.
 
     \b
     Examples:
       sudo haop guard install
       haop guard install --print
     """
-    import os
-
     from haop.cli.output.console import OUT
-    from haop.guard import systemd
+    from haop.guard import boot, systemd
 
     project = load_project(ctx, as_root=True)
     if show:
         OUT.print(systemd.text(project), end="", soft_wrap=True, highlight=False)
         return
-    guard = systemd.install(project)
-    OUT.print(f"installed {systemd.path(project)}; guard running (process {guard.pid})", soft_wrap=True)
-    if os.geteuid():
-        OUT.print("to start it at boot: sudo loginctl enable-linger $USER", soft_wrap=True)
+    _print_installed(boot.install(project))
 
 
 @app.command()
 def uninstall(ctx: typer.Context) -> None:
-    """Stop the guard and remove its systemd unit.
+    """Remove the guard's systemd unit or crontab line.
 
-    `haop up` starts a guard in the background.
+    The guard of a unit stops; `haop up` starts one in the background. With cron the guard keeps running.
 
     \b
     Examples:
       sudo haop guard uninstall
     """
     from haop.cli.output.console import OUT
-    from haop.guard import systemd
+    from haop.guard import boot
 
-    removed = systemd.uninstall(load_project(ctx, as_root=True))
-    OUT.print(
-        f"removed {removed}; start a guard in the background: haop up" if removed else "no systemd unit is installed",
-        soft_wrap=True,
-    )
+    if removed := boot.uninstall(load_project(ctx, as_root=True)):
+        OUT.print(f"removed {removed}; haop up starts a guard in the background if none is running", soft_wrap=True)
+    else:
+        OUT.print("no systemd unit and no crontab line is installed")
+
+
+def offer_install(ctx: typer.Context, cluster: "Cluster") -> None:
+    """Ask at a terminal, once, whether the guard should start at boot. A failure is only a warning."""
+    import sys
+
+    from haop.cli.output.console import OUT, warn
+    from haop.errors import HaopError
+    from haop.guard import boot, process
+
+    project = cluster.project
+    if not (sys.stdin.isatty() and sys.stderr.isatty() and cluster.guarded and boot.should_offer(project)):
+        return
+    ctx.close()  # releases the command's locks: the guard is idle under them, and the answer may take hours
+    question = "\nAfter a reboot there is no failover and no alert until the guard runs. Start the guard at boot?"
+    try:
+        agreed = typer.confirm(question, default=True, err=True)
+    except typer.Abort:  # Ctrl-C or Ctrl-D is no answer
+        typer.echo(err=True)
+        return
+    boot.remember_answer(project)
+    if not agreed:
+        OUT.print("haop up will not ask again; to do it later: haop guard install")
+        return
+    try:
+        _print_installed(boot.install(project, only_lasting=True))
+    except (HaopError, OSError) as error:
+        hint = error.hint if isinstance(error, HaopError) else None
+        warn(f"the guard will not start at boot: {error}", hint or "sudo haop guard install")
+        process.ensure(project)  # it was stopped for the unit's guard
+
+
+def _print_installed(installed: "Installed") -> None:
+    from haop.cli.output.console import OUT, warn
+
+    OUT.print(f"installed {installed.what}{'' if installed.problem else ': the guard starts at boot'}", soft_wrap=True)
+    if installed.problem:
+        warn(*installed.problem)

@@ -138,6 +138,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     ),
     _check("guard-no-runtime", "the guard can fence and start the nodes", "No standby is promoted without a fence."),
     _check("guard-outdated", "the guard runs the installed haop", "A guard keeps the code that it was started with."),
+    _check("guard-not-installed", "the guard starts at boot", "Without the guard there is no failover and no alert."),
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
     _check("nobody-told", "a notification address is set", "Without an address, no alert is delivered."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),

@@ -1,0 +1,100 @@
+"""What starts the guard at boot: systemd, or else cron."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+from haop.errors import Refused
+from haop.guard import cron, process, systemd
+from haop.project import CONFIG, Project
+from haop.system import privileges, state_file
+
+Starter: TypeAlias = Literal["systemd", "cron"]
+
+LINGER = "sudo loginctl enable-linger $USER"
+_CRON_ENTRY = "an @reboot line in the crontab"
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The result of an installation."""
+
+    what: str
+    problem: tuple[str, str] | None = None  # why the guard may still not start at boot, and what to do
+
+
+def starter(project: Project) -> Starter | None:
+    """What starts this project's guard at boot. Starts no program."""
+    if systemd.enabled_unit(project):
+        return "systemd"
+    return "cron" if cron.is_installed(project) else None
+
+
+def install(project: Project, *, only_lasting: bool = False) -> Installed:
+    """Let the guard start at boot, and start it now; safe to repeat. For cron, root becomes the project's owner.
+
+    Args:
+        project: the project.
+        only_lasting: refuse a user unit that would end at the logout; a guard in the background does not.
+
+    Raises:
+        Refused: nothing on this machine can start it, or a file of an earlier installation was edited.
+        HaopError: systemd or cron refuses, or the guard did not start.
+    """
+    process.require_guard(project)
+    if systemd.is_running() and not cron.is_installed(project):
+        unit = systemd.path(project)
+        if (enabled := systemd.enabled_unit(project)) and enabled != unit:
+            raise Refused(f"root has already installed {enabled}", hint="to update it: sudo haop guard install")
+        lasts = systemd.outlive_logout()
+        if lasts or unit.exists() or not cron.is_available():
+            problem = "systemd runs your units only while you are logged in"
+            if only_lasting and not lasts:
+                raise Refused(problem, hint=f"{LINGER}, then haop guard install")
+            systemd.install(project)
+            return Installed(str(unit), None if lasts else (f"{problem}: the guard ends at your logout", LINGER))
+    if not cron.is_available():
+        raise Refused(
+            "systemd is not running, and cron is not installed",
+            hint="install cron, then repeat the command; or let your service manager run: haop guard run",
+        )
+    _become_owner(project)
+    cron.install(project)
+    if project.spec.guard.enabled:
+        process.ensure(project)
+    stopped = ("cron is not running, so it may not start at boot either", "enable the service cron or crond")
+    return Installed(_CRON_ENTRY, None if cron.is_running() else stopped)
+
+
+def uninstall(project: Project) -> str | None:
+    """Remove what `install` has installed, and return its name. The guard of a unit ends; one of cron keeps running.
+
+    Raises:
+        HaopError: see `systemd.uninstall` and `cron.uninstall`.
+    """
+    if unit := systemd.uninstall(project):
+        return str(unit)
+    _become_owner(project)
+    if systemd.path(project).exists():  # the owner's user unit, although the command began as root
+        return str(systemd.uninstall(project))
+    return _CRON_ENTRY if cron.uninstall(project) else None
+
+
+def should_offer(project: Project) -> bool:
+    """Whether `haop up` asks: once for each project, and only if the machine has a way."""
+    return not (starter(project) or _answered(project).exists()) and (systemd.is_running() or cron.is_available())
+
+
+def remember_answer(project: Project) -> None:
+    with suppress(OSError):  # then the next `haop up` asks again
+        state_file.replace(_answered(project), "haop up has offered haop guard install\n")
+
+
+def _answered(project: Project) -> Path:
+    return project.state / "guard" / "offered"
+
+
+def _become_owner(project: Project) -> None:
+    """Root's crontab must not run a script that another user can change."""
+    privileges.become_owner(project.root, (project.root / CONFIG).resolve())

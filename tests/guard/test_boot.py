@@ -1,0 +1,157 @@
+"""After a reboot, without systemd: the offer of `haop up`, cron, and the nodes after a logout."""
+
+import json
+import os
+import pty
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from haop.guard import process, systemd
+from haop.project import guard_hold
+from haop.system.waiting import wait_until
+from tests import support
+from tests.guard.crontab import fake_crontab
+
+QUESTION = "Start the guard at boot?"
+# haop, on a machine without systemd.
+HAOP = (
+    sys.executable,
+    "-c",
+    "import runpy, haop.guard.systemd as s; s.is_running = bool; runpy.run_module('haop', run_name='__main__')",
+)
+
+
+@pytest.fixture(scope="module")
+def shop():
+    """A project in a directory whose name needs quoting."""
+    with (
+        support.folder() as folder,
+        support.running(support.make_project(folder / "my shop 100%", runtime="local", guard=True)) as cluster,
+    ):
+        yield cluster
+
+
+@pytest.fixture
+def crontab(shop, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(systemd, "is_running", lambda: False)
+    for name in ("offered", "cron", "boot.sh"):
+        (shop.project.state / "guard" / name).unlink(missing_ok=True)
+    return fake_crontab(tmp_path)
+
+
+def up_on_a_terminal(shop, *options, answer=b"y\n", meanwhile=lambda: None):
+    """Run `haop up`, answer its question if it asks, and return its output."""
+    ours, theirs = pty.openpty()
+    printed, answered = b"", False
+    with subprocess.Popen(
+        (*HAOP, "up", *options), cwd=shop.project.root, stdin=theirs, stdout=theirs, stderr=theirs
+    ) as up:
+        os.close(theirs)
+        try:
+            with suppress(OSError):  # the terminal closes when haop exits
+                while piece := os.read(ours, 4096):
+                    printed += piece
+                    if QUESTION.encode() in printed and not answered:
+                        meanwhile()
+                        answered = os.write(ours, answer)
+        finally:
+            os.close(ours)
+    assert up.returncode == 0, printed.decode()
+    return printed.decode()
+
+
+def is_reported(shop, haop):
+    done = haop("-C", str(shop.project.root), "status", "--json", "--strict")
+    assert done.code == 0, done
+    return ("guard-not-installed", "info") in {(f["code"], f["severity"]) for f in json.loads(done.out)["findings"]}
+
+
+def test_up_installs_only_after_a_yes_on_a_terminal(shop, crontab, haop):
+    assert QUESTION not in up_on_a_terminal(shop, "--yes")
+    assert QUESTION not in up_on_a_terminal(shop, "--json")
+    assert QUESTION not in haop("-C", str(shop.project.root), "up", answer="y\n").err
+    assert QUESTION in up_on_a_terminal(shop, answer=b"\x04")
+    assert not crontab.exists()
+    assert is_reported(shop, haop)
+
+    idle = []
+    printed = up_on_a_terminal(shop, meanwhile=lambda: idle.append(guard_hold.reason(shop.project)))
+    assert idle == [None], "the guard works while the question is open"
+    assert "installed an @reboot line" in printed
+    (calls := crontab.with_name("calls")).unlink()
+    assert not is_reported(shop, haop)
+    assert not calls.exists(), "haop status starts no program for it"
+
+
+def test_up_does_not_ask_again_after_a_no(shop, crontab, haop):
+    assert QUESTION in up_on_a_terminal(shop, answer=b"n\n")
+    assert QUESTION not in up_on_a_terminal(shop)
+    assert not crontab.exists()
+    assert is_reported(shop, haop)
+
+
+def test_up_succeeds_although_crontab_refuses(shop, crontab, haop):
+    crontab.with_name("denied").touch()
+    assert "the guard will not start at boot: crontab failed" in up_on_a_terminal(shop)
+    assert process.running_guard(shop.project)
+    assert is_reported(shop, haop)
+
+
+def test_crontab_line_starts_the_guard_and_other_lines_stay(shop, crontab, haop, monkeypatch):
+    root, proxy = str(shop.project.root), "http://me:top$e'cret@127.0.0.1:9"
+    crontab.write_text(mine := "MAILTO=me\n\n# mine\n0 4 * * * true\n")
+    monkeypatch.setenv("HTTPS_PROXY", proxy)
+    assert [haop("-C", root, "guard", "install").code for _ in range(2)] == [0, 0]
+    (line,) = crontab.read_text().removeprefix(mine).splitlines()
+    assert "me:top" not in line
+    assert (shop.project.state / "guard" / "boot.sh").stat().st_mode & 0o777 == 0o600
+    assert json.loads(haop("-C", root, "guard", "status", "--json").out)["at_boot"] == "cron"
+
+    process.stop(shop.project)
+    command = line.removeprefix("@reboot ").replace(r"\%", "\0").partition("%")[0].replace("\0", "%")  # as cron does
+    with subprocess.Popen(("sh", "-c", command), env={"PATH": "/usr/bin:/bin"}):
+        try:
+            guard = wait_until(lambda: process.running_guard(shop.project), deadline=60, waiting_for="the guard")
+            assert psutil.Process(guard.pid).environ()["HTTPS_PROXY"] == proxy
+            assert process.ensure(shop.project) == guard, "haop up leaves it alone"
+        finally:
+            process.stop(shop.project)
+    process.ensure(shop.project)
+
+    assert "removed an @reboot line" in haop("-C", root, "guard", "uninstall").out
+    assert crontab.read_text() == mine
+    assert is_reported(shop, haop)
+
+
+@pytest.mark.parametrize("command", [("up",), ("guard", "status")])
+def test_line_that_was_disabled_by_hand_is_noticed(shop, crontab, haop, command):
+    root = str(shop.project.root)
+    haop("-C", root, "guard", "install")
+    assert not is_reported(shop, haop)
+    crontab.write_text(f"#{crontab.read_text()}")
+    haop("-C", root, *command)
+    assert is_reported(shop, haop)
+
+
+def test_crontab_that_cannot_be_read_whole_is_not_replaced(shop, crontab, haop):
+    crontab.write_bytes(mine := "# año\n".encode("latin-1"))
+    done = haop("-C", str(shop.project.root), "guard", "install")
+    assert (done.code, crontab.read_bytes()) == (1, mine)
+    assert "not UTF-8" in done.err
+
+
+def test_local_nodes_use_nothing_that_a_logout_removes(shop):
+    """systemd's RemoveIPC removes a user's files in /dev/shm, and System V segments that are not attached."""
+    primary = support.primary_of(shop)
+    for node in shop.project.spec.nodes:
+        assert support.sql(shop, node.name, "SHOW dynamic_shared_memory_type") == [("mmap",)]
+    ((pid,),) = support.sql(shop, primary, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
+    maps = Path(f"/proc/{pid}/maps").read_text()
+    assert "/pg_dynshmem/" in maps
+    assert "/shm/" not in maps
