@@ -47,7 +47,8 @@ def junit(runs: Suite) -> str:
         reasons = shortened("\n".join(report.verdict.reasons))
         if kind := _JUNIT_TAGS.get(report.verdict.result):
             ET.SubElement(case, kind, message=reasons.partition("\n")[0]).text = reasons
-        ET.SubElement(case, "system-out").text = f"{report.id}: {summary.headline(report)}"
+        sentences = filter(None, (summary.caveat([report]), summary.headline(report)))
+        ET.SubElement(case, "system-out").text = f"{report.id}: {' '.join(sentences)}"
     for name in missing:
         case = ET.SubElement(suite, "testcase", classname="haop.drill", name=name)
         ET.SubElement(case, "error", message=f"not run: {shortened(runs.stopped or 'the drills ended early')}")
@@ -66,7 +67,11 @@ def markdown(runs: Suite) -> str:
     reasons = [_reasons(report) for series in runs.series for report in series.reports if report.verdict.reasons]
     skipped = [f"- not possible here: {name} ({_escape(reason)})" for name, reason in runs.unavailable.items()]
     stopped = [f"- ended early: {_escape(runs.stopped)}"] if runs.stopped else []
-    return "\n".join([f"### haop drill: {runs.worst}", "", *lines, "", *stopped, *reasons, *skipped]).rstrip() + "\n"
+    first = [f"**{caveat}**", ""] if (caveat := summary.caveat(runs.reports)) else []
+    return (
+        "\n".join([*first, f"### haop drill: {runs.worst}", "", *lines, "", *stopped, *reasons, *skipped]).rstrip()
+        + "\n"
+    )
 
 
 def _reasons(report: Report) -> str:

@@ -95,7 +95,13 @@ class View:
 
 def run_page(report: Report, ledger: Ledger | None, evidence: Evidence | None = None) -> str:
     """The page of one run."""
-    return _page("drill.html", run=View.of(report, ledger), evidence=evidence, headline_of=summary.headline)
+    return _page(
+        "drill.html",
+        run=View.of(report, ledger),
+        caveat=summary.caveat([report]),
+        evidence=evidence,
+        headline_of=summary.headline,
+    )
 
 
 def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> str:
@@ -110,6 +116,7 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
     return _page(
         "drill-suite.html",
         suite=suite,
+        caveat=summary.caveat(reports),
         views=views,
         cluster=reports[0].cluster,
         headings=summary.HEADINGS,

@@ -1,6 +1,6 @@
 """Turns a report into sentences and table rows, shared by the terminal, HTML and CI output. Pure."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -61,6 +61,16 @@ _PHASES = {
     "promoted": "promote the standby",
     "first surviving write": "clients reconnect",
 }
+
+
+def caveat(reports: Iterable[Report]) -> str | None:
+    """What must be read before any verdict, if a drill had to promote a standby itself."""
+    if all(report.promoted_by != Promoter.DRILL for report in reports):
+        return None
+    return (
+        "Nothing would have failed over: no guard was active, so the drill promoted the standby itself. "
+        "After a real failure, writes fail until an operator runs haop failover."
+    )
 
 
 def headline(report: Report) -> str:
@@ -201,7 +211,10 @@ def advice(report: Report) -> Iterator[str]:
             "busy machine is the most frequent reason: repeat the drill, and compare."
         )
     if report.promoted_by == Promoter.DRILL:
-        yield "Let the guard fail over, also at night: enabled = true under [guard] in haop.toml, then haop up."
+        yield (
+            "Let the guard fail over, also at night: enabled = true under [guard] in haop.toml, then haop up; "
+            "if it is paused, haop guard resume."
+        )
     if report.verdict.result is Result.MISSED:
         yield "Find the cause: the timeline here, haop events, haop logs --level warning. Then repeat the drill."
     if report.verdict.result is Result.PASSED:

@@ -172,3 +172,19 @@ def test_hostile_text_is_escaped_and_truncated_in_exports() -> None:
     assert len({line.count("|") for line in markdown.splitlines() if line.startswith("|")}) == 1, (
         "each row has all cells"
     )
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("promoter", [Promoter.DRILL, Promoter.GUARD])
+def test_drill_that_promoted_by_itself_says_so_before_its_verdict(promoter: Promoter) -> None:
+    made, ledger = report_with_ledger(promoted_by=promoter, note="")
+    suite, caveat, expected = several(made, made), "Nothing would have failed over", promoter is Promoter.DRILL
+    for results in (made, suite.series[0], suite):
+        segments = list(OUT.render(render(results)))
+        assert "".join(each.text for each in segments).startswith(caveat) is expected
+        (verdict,) = (each for each in segments if each.text.startswith("PASSED"))
+        assert str(verdict.style) == ("bold yellow" if expected else "bold green")
+    for page in (run_page(made, ledger), suite_page(suite, lambda _: ledger)):
+        assert (caveat in page.partition("<h1>")[0]) is expected
+    assert export.markdown(suite).startswith(f"**{caveat}") is expected
+    assert (caveat in export.junit(suite)) is expected

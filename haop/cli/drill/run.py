@@ -187,10 +187,12 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
 
 
 def _announce(cluster: "Cluster", plan: "Plan", first: "DrillRun", options: RunOptions) -> None:
-    """Print the estimated duration, and warn if --max-outage is shorter than a failover."""
+    """Print the estimated duration, and warn if no guard is active, or --max-outage is shorter than a failover."""
     from haop.drills.preflight import duration
     from haop.model.text import elapsed_seconds, seconds
 
+    if not first.stage.promoter and any(drill.fails_over for drill in plan.drills):
+        typer.echo("no guard is active: nothing would fail over, so the drill promotes a standby itself", err=True)
     if (total := len(plan.drills) * plan.repeat) > 1:
         length = duration(cluster.project, plan.drills, plan.repeat)
         typer.echo(f"{total} drills will take about {elapsed_seconds(length)}", err=True)

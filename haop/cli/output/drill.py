@@ -16,6 +16,7 @@ from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
 from haop.drills.summary import HEADINGS, MEANINGS, AnomalousRow
 from haop.model.text import seconds, shortened, sparkline
 
+_CAVEAT = "bold yellow"
 _STYLES = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONCLUSIVE: "bold yellow"}
 
 
@@ -33,7 +34,13 @@ def render(results: Report | Series | Suite) -> RenderableType:
 def report(drill: Report) -> RenderableType:
     """Timeline, sparkline, figures, verdict."""
     return Group(
-        _timeline(drill), Text(), *_chart(drill), _figures(drill), _verdict(drill), Text(shortened(drill.note), "dim")
+        *_caveat([drill]),
+        _timeline(drill),
+        Text(),
+        *_chart(drill),
+        _figures(drill),
+        _verdict(drill),
+        Text(shortened(drill.note), "dim"),
     )
 
 
@@ -53,7 +60,9 @@ def series(runs: Series) -> RenderableType:
     for number, report in enumerate(runs.reports, 1):
         measured, primaries = report.measured, f"{report.old_primary} → {report.new_primary or 'none'}"
         figures = [seconds(getattr(measured, figure)) for figure in FIGURES]
-        table.add_row(str(number), Text(primaries), _styled(report.verdict.result), *figures, str(len(measured.lost)))
+        table.add_row(
+            str(number), Text(primaries), _styled(report.verdict.result, [report]), *figures, str(len(measured.lost))
+        )
     table.add_row(*([""] * 7))
     spreads = [runs.spread(figure) for figure in FIGURES]
     for name in ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max"):
@@ -61,7 +70,12 @@ def series(runs: Series) -> RenderableType:
     table.add_row("sum", "", "", "", "", "", str(runs.lost))
     count = f"  {len(runs.reports)} of {runs.wanted} drills"
     stopped = f"; stopped: {runs.stopped}" if runs.stopped else ""
-    return Group(table, *_reasons(runs.reports), Text.assemble(_styled(runs.worst, upper=True), count, stopped))
+    return Group(
+        *_caveat(runs.reports),
+        table,
+        *_reasons(runs.reports),
+        Text.assemble(_styled(runs.worst, runs.reports, upper=True), count, stopped, _no_failover(runs.reports)),
+    )
 
 
 def _reasons(reports: Sequence[Report]) -> list[Text]:
@@ -78,8 +92,9 @@ def suite(runs: Suite) -> RenderableType:
     drop = {"Passed": 3, "Longest gap": 4, "Read outage": 2, "Redundancy": 1}
     columns = [Column(name, numeric=index > 1, drop_order=drop.get(name, 0)) for index, name in enumerate(HEADINGS)]
     table = FittedTable(columns)
-    for row in map(summary.row, runs.series):
-        verdict = _styled(Result(row.verdict)) if row.verdict in list(Result) else Text(row.verdict, "dim")
+    for each in runs.series:
+        row = summary.row(each)
+        verdict = _styled(Result(row.verdict), each.reports) if each.reports else Text(row.verdict, "dim")
         table.add_row(row.name, verdict, *row.cells)
     reasons = _reasons(runs.reports)
     reasons += [
@@ -88,7 +103,12 @@ def suite(runs: Suite) -> RenderableType:
     stopped = f"  stopped: {runs.stopped}" if runs.stopped else ""
     if any(len(each.reports) > 1 for each in runs.series):
         reasons.insert(0, Text("of several runs: the median and the worst", "dim"))
-    return Group(table, *reasons, Text.assemble(_styled(runs.worst, upper=True), stopped))
+    return Group(
+        *_caveat(runs.reports),
+        table,
+        *reasons,
+        Text.assemble(_styled(runs.worst, runs.reports, upper=True), stopped, _no_failover(runs.reports)),
+    )
 
 
 def history(reports: Sequence[Report]) -> FittedTable:
@@ -112,7 +132,7 @@ def history(reports: Sequence[Report]) -> FittedTable:
             Text(report.id),
             f"{report.at.astimezone():%Y-%m-%d %H:%M:%S}",
             Text(f"{report.fault} {report.old_primary}"),
-            _styled(report.verdict.result),
+            _styled(report.verdict.result, [report]),
             seconds(measured.write_recovery_seconds),
             *([_pages_failed(report.application)] if pages else []),
             f"{len(measured.lost)} of {measured.acknowledged_writes:,}",
@@ -156,8 +176,19 @@ def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
     return Group(table, Text("run one: haop drill run NAME; all: haop drill suite", "dim"))
 
 
-def _styled(result: Result, *, upper: bool = False) -> Text:
-    return Text(result.upper() if upper else result, _STYLES[result])
+def _styled(result: Result, reports: Sequence[Report], *, upper: bool = False) -> Text:
+    """A verdict of these runs; it is not green if nothing would have failed over."""
+    style = _CAVEAT if result is Result.PASSED and summary.caveat(reports) else _STYLES[result]
+    return Text(result.upper() if upper else result, style)
+
+
+def _caveat(reports: Sequence[Report]) -> list[Text]:
+    return [Text(f"{caveat}\n", _CAVEAT)] if (caveat := summary.caveat(reports)) else []
+
+
+def _no_failover(reports: Sequence[Report]) -> Text:
+    """For the line of the verdict: on a small screen the caveat has scrolled away."""
+    return Text(" · no automatic failover" if summary.caveat(reports) else "", _CAVEAT)
 
 
 def _timeline(drill: Report) -> Text:
@@ -203,8 +234,9 @@ def _pages_failed(pages: Application | None) -> str:
 def _verdict(drill: Report) -> Text:
     settings = drill.settings
     line = Text.assemble(
-        (drill.verdict.result.upper(), _STYLES[drill.verdict.result]),
+        _styled(drill.verdict.result, [drill], upper=True),
         f"  {drill.fault}{'' if drill.new_primary else ':'} {summary.outcome(drill)}",
+        _no_failover([drill]),
         f" · PostgreSQL {settings['postgres']}, {settings['engine']}, {settings['runtime']}, {settings['durability']}",
     )
     for reason in drill.verdict.reasons:
