@@ -10,12 +10,10 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
-
 from haop.errors import CommandFailed, Refused
 from haop.guard import private_file, process
 from haop.project import Project
-from haop.system import state_file
+from haop.system import pids, state_file
 from haop.system.programs import run
 
 _MOUNT_SECONDS = 600
@@ -27,7 +25,7 @@ def is_available() -> bool:
 
 def is_running() -> bool:
     """Whether a cron daemon runs on this machine."""
-    return any(each.info["name"] in {"cron", "crond"} for each in psutil.process_iter(["name"]))
+    return pids.any_named("cron", "crond")
 
 
 def is_installed(project: Project) -> bool:

@@ -103,3 +103,8 @@ def running(arguments: Sequence[str], folder: Path) -> list[int]:
             if process.uids().effective in {os.geteuid(), own.st_uid} and os.path.samestat(seen, own):
                 found.append(process.pid)
     return found
+
+
+def any_named(*names: str) -> bool:
+    """Whether a process has one of these names."""
+    return any(each.info["name"] in names for each in psutil.process_iter(["name"]))
