@@ -63,7 +63,11 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     if project.spec.adopted and ctx.info_name not in {"adopt", "down", "logs", "events"}:
         from haop.adoption.record import require_not_interrupted
 
-        require_not_interrupted(project.root)
+        try:
+            require_not_interrupted(project.root)
+        except Refused:
+            locks.require_not_running(project, "adopt", "adopt --undo")
+            raise
     if changing:
         ctx.with_resource(locks.held(project, changing))
         if not guarded:

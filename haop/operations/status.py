@@ -1,6 +1,6 @@
 """`haop status`: the state of the cluster, and its problems."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from haop.cluster import Cluster, access, capacity, disks, limits
@@ -10,7 +10,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState
 from haop.model.status import ClusterStatus
-from haop.project import intent
+from haop.project import Project, intent
 
 # Replication problems of the whole cluster. Those of a single node have the node's name.
 _CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}
@@ -46,16 +46,7 @@ def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
     spec = cluster.project.spec
     sidecars = {name: cluster.runtime.state(name) for name in spec.sidecars}
     findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, sidecars))
-    if record := intent.read(cluster.project):
-        findings += (
-            Finding(
-                code="interrupted",
-                severity=Severity.WARNING,
-                node=record.node,
-                message=f"interrupted: {record.summary}",
-                hint=f"repair the cluster: {record.remedy}",
-            ),
-        )
+    findings += (*_unfinished(cluster.project),)
     findings += (*cluster.engine.findings(status), *access.findings(cluster, status), *disks.findings(cluster, status))
     findings += tuple(capacity.findings(cluster, status))
     findings += tuple(finding for feature in features() for finding in feature.findings(cluster, status))
@@ -63,3 +54,18 @@ def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), sidecars)
+
+
+def _unfinished(project: Project) -> Iterator[Finding]:
+    if not (record := intent.read(project)):
+        return
+    if intent.is_running(project, record):
+        yield Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {record.summary}")
+    elif intent.read(project) == record:  # else it has ended just now
+        yield Finding(
+            code="interrupted",
+            severity=Severity.WARNING,
+            node=record.node,
+            message=f"interrupted: {record.summary}",
+            hint=f"repair the cluster: {record.remedy}",
+        )

@@ -5,12 +5,13 @@ holds it while it runs; the guard takes it for each action. It is released when 
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import STATE, Project, actor, locks
@@ -139,8 +140,13 @@ def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
     if pause := paused(project):
         return f"paused {pause.summary}"
-    record = locks.holder(_acting_file(project))
+    record = holder(project)
     return f"`haop {record.get('command')}` is running" if record and record.get("command") != _GUARD else None
+
+
+def holder(project: Project) -> Mapping[str, Any] | None:
+    """The record of the running guard or command that has the right to move the primary; None if there is none."""
+    return locks.holder(_acting_file(project))
 
 
 def pause(project: Project, seconds: float | None, why: str) -> Pause:

@@ -4,10 +4,11 @@ A leftover record belongs to a haop that was killed: `haop up` and `haop drill h
 """
 
 import json
+import os
 from dataclasses import asdict, dataclass, fields
 
-from haop.project import Project
-from haop.system import state_file
+from haop.project import Project, guard_hold, locks
+from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 _RECORD = "open.json"
@@ -23,6 +24,8 @@ class Intent:
     node: str  # the affected primary
     at: str  # ISO 8601, UTC
     fault: str | None = None  # the fault that a drill injects; None before the injection
+    pid: int | None = None  # of the process that began it
+    process: str | None = None  # its `pids.identity`
 
     @property
     def summary(self) -> str:
@@ -45,7 +48,8 @@ class Intent:
 
 def begin(project: Project, action: str, node: str) -> Intent:
     """Record the operation and its primary, before anything is changed."""
-    intent = Intent(action=action, node=node, at=SYSTEM_CLOCK.now().isoformat(timespec="milliseconds"))
+    at, pid = SYSTEM_CLOCK.now().isoformat(timespec="milliseconds"), os.getpid()
+    intent = Intent(action=action, node=node, at=at, pid=pid, process=pids.identity(pid))
     write(project, intent)
     return intent
 
@@ -76,6 +80,12 @@ def read(project: Project) -> Intent | None:
     except (ValueError, TypeError):
         pass
     return Intent(action=f"an unknown command, whose record {_RECORD} is damaged", node=_UNKNOWN, at=_UNKNOWN)
+
+
+def is_running(project: Project, intent: Intent) -> bool:
+    """Whether the process that began the operation still holds a lock: a guard outlives a failover that failed."""
+    holders = filter(None, (locks.command(project), guard_hold.holder(project)))
+    return any((each["pid"], each["process"]) == (intent.pid, intent.process) for each in holders)
 
 
 def drill(project: Project) -> str | None:

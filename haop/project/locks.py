@@ -128,6 +128,21 @@ def holder(path: Path) -> Mapping[str, Any] | None:
     return record if lives else None
 
 
+def command(project: Project) -> Mapping[str, Any] | None:
+    """The record of the running command that holds the project's lock; None if there is none."""
+    return holder(project.state / _NAME)
+
+
+def require_not_running(project: Project, *commands: str) -> None:
+    """Refuse while another process runs one of these commands: its unfinished work is not that of an interruption.
+
+    Raises:
+        Refused: names the command.
+    """
+    if (record := command(project)) and record.get("command") in commands and record["pid"] != os.getpid():
+        raise _refusal(_read_holder(project.state / _NAME), SYSTEM_CLOCK.now())
+
+
 def _read_holder(path: Path) -> Holder | None:
     record = read(path)
     try:

@@ -10,7 +10,7 @@ from typing import Any
 
 from haop.errors import Refused
 from haop.model.service import Endpoint
-from haop.project import STATE, Project
+from haop.project import STATE, Project, locks
 from haop.system import state_file
 
 SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's primary
@@ -73,12 +73,14 @@ def require_not_moved(project: Project, command: str) -> None:
     if command in _ALLOWED:
         return
     if (left := departure(project)) and (Path(left.to) / STATE / _ARRIVAL).exists():
+        locks.require_not_running(project, "move")
         hint = f"complete it: haop -C {project.root} move {left.to}"
         raise Refused(f"the move to {left.to} is not finished, and writes are stopped", hint=hint)
     if left:
         hint = f"work there: haop -C {left.to} status; to move back: haop move --back"
         raise Refused(f"this cluster has moved to {left.to}", hint=hint)
     if copy := arrival(project):
+        locks.require_not_running(project, "move")
         hint = f"complete the move: haop -C {copy.origin} move {project.root}; what it does: haop logs"
         raise Refused(f"this cluster is a copy of the one in {copy.origin}", hint=hint)
 

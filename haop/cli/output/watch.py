@@ -65,8 +65,6 @@ class Screen:
         """The whole screen."""
         self._add_samples(snapshot)
         shown, hold_reason = self._ordered(snapshot), guard_hold.reason(self._cluster.project)
-        if hold_reason and not snapshot.paused:  # the command is still running, so it was not interrupted
-            shown = replace(shown, findings=tuple(each for each in shown.findings if each.code != "interrupted"))
         parts = [
             status.status(snapshot.spec, shown),
             *(() if self._opened else self._charts()),

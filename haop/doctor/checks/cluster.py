@@ -130,6 +130,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
         "An injected fault that remains is an outage.",
         _no_gaps,
     ),
+    _check("in-progress", "no switchover or drill is running", "Nodes are down on purpose until it ends."),
     _check("guard-absent", "the guard is running", "Without the guard there is no automatic failover."),
     _check(
         "guard-stalled",

@@ -125,8 +125,8 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
                 code="standby-nofailover",
                 severity=Severity.WARNING,
                 node=member["name"],
-                message=f"Patroni would not promote {member['name']}: an interrupted haop down left the tag nofailover",
-                hint="haop up",
+                message=f"Patroni would not promote {member['name']}: haop down has set the tag nofailover",
+                hint="unless it is still running: haop up",
             )
     leaders = [each["name"] for each in cluster["members"] if each["role"] in {"leader", "standby_leader"}]
     if leaders != [primary]:
