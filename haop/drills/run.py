@@ -24,6 +24,7 @@ from haop.engines.base import SETTLED_SECONDS
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.model.config.drills import Objectives
+from haop.model.finding import Finding, Severity
 from haop.operations import status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
@@ -43,6 +44,7 @@ _CONFIRM_SECONDS = 5.0
 _SCRIPT_SECONDS = 15.0
 
 STEADY_SECONDS = 60.0
+_SIDECAR_PROBLEMS = {"zero-loss-off", "endpoint-refused", "pooler-refused"}
 
 
 class DrillRun:
@@ -58,6 +60,7 @@ class DrillRun:
         self.began_at = SYSTEM_CLOCK.now()
         self.expected = Expected()
         self.route = workload.DIRECT
+        self.codes_before: set[str] = set()
         pages = cluster.project.spec.pages
         self.pages = Pages(self.ledger, pages) if pages else None
 
@@ -84,6 +87,7 @@ class DrillRun:
                     with self.progress.step("restore redundancy"):
                         self.stage.restore_redundancy(standbys_unaffected=self.drill.keeps_standbys)
                         time.sleep(scaled(COOL_DOWN_SECONDS))
+                self.await_whole_cluster()
                 # A running guard saves the discarded WAL itself.
                 saved = "" if self.stage.guarded else self.cluster.engine.save_discarded_wal()
                 self.add_guard_phases()
@@ -124,6 +128,7 @@ class DrillRun:
         self.route = workload.choose(self.cluster, "direct" if self.drill.through_network else wanted)
         preflight.require_idle(self.cluster, assessment.status.primary.name)
         preflight.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
+        self.codes_before = {each.code for each in assessment.findings if each.severity is not Severity.INFO}
         self.ledger.old_primary = assessment.status.primary.name
         self.ledger.target = assessment.status.standbys[0].name if self.drill.on_standby else self.ledger.old_primary
         self.server: Server = assessment.status.primary.server
@@ -276,6 +281,30 @@ class DrillRun:
             with self.progress.step("wait for the application's pages"):
                 self.pages.await_recovery()
         time.sleep(scaled(COOL_DOWN_SECONDS))
+
+    def await_whole_cluster(self) -> None:
+        """Wait until the next command would not be refused: a standby that streams is not synchronous at once."""
+        if self.ledger.redundant_at is None:  # the verdict says that
+            return
+        with self.progress.step("wait until the cluster is whole"):
+            try:
+                wait_until(lambda: not self.damage(), deadline=STEADY_SECONDS, pause=0.1, waiting_for="a whole cluster")
+            except DeadlineExceeded:
+                if finding := self.damage():
+                    self.stage.mark_inconclusive(f"the cluster is not whole after the drill: {finding.message}")
+                    return
+            if self.stage.guarded and self.cluster.project.spec.synchronous:
+                # Until the standbys are recorded as having every write, a failover would be refused.
+                with guard_hold.hold(self.cluster.project, "drill"):
+                    self.cluster.engine.await_streaming(frozenset(), STEADY_SECONDS)
+
+    def damage(self) -> Finding | None:
+        """A problem of replication, or of a route to the primary, that was not there before the drill."""
+        assessment = status.observe(self.cluster)
+        known = {"interrupted", *self.codes_before}  # a caller without the lock makes the drill's own record look so
+        new = tuple(finding for finding in assessment.findings if finding.code not in known)
+        blocking = status.blocking_finding(self.cluster, replace(assessment, findings=new))
+        return blocking or next((finding for finding in new if finding.code in _SIDECAR_PROBLEMS), None)
 
     def read_back(self) -> None:
         """Find the clients' rows on the primary."""
