@@ -116,7 +116,7 @@ class ClusterRestore:
                 primary = cluster.engine.observe().primary
                 if not primary or restore_node(cluster, primary.name) != node or primary.server.timeline > highest:
                     hint = "repeat the command once there is a primary: haop status"
-                    raise HaopError("another node is the primary now; nothing was changed", hint=hint)
+                    raise Refused("another node is the primary now; nothing was changed", hint=hint)
                 require_hosts(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()

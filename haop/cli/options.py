@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
-from haop.errors import Refused
+from haop.errors import DeadlineExceeded, Refused
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -53,7 +53,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         guarded: the guard stays active while the command runs; otherwise it is idle.
 
     Raises:
-        Refused: another haop command is changing the cluster.
+        Refused: another haop command, or the guard, is changing the cluster.
     """
     from haop.cluster import Cluster
     from haop.project import guard_hold, locks, moved
@@ -71,7 +71,10 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     if changing:
         ctx.with_resource(locks.held(project, changing))
         if not guarded:
-            ctx.with_resource(guard_hold.hold(project, changing))
+            try:
+                ctx.with_resource(guard_hold.hold(project, changing))
+            except DeadlineExceeded as error:
+                raise Refused(error.message, hint=error.hint) from error
     cluster = Cluster.of(project)
     if changing:
         ctx.with_resource(cluster.engine.cluster_lock(changing))

@@ -272,7 +272,10 @@ class DrillRun:
         """Wait for the cluster's reaction, or perform the planned operation."""
         promotion = f"; wait for {promoter}" if (promoter := self.stage.promoter) else "; fence it, promote a standby"
         with self.progress.step(f"{self.drill.name} {self.ledger.target}{promotion if self.drill.fails_over else ''}"):
-            self.drill.react(self.stage)
+            try:
+                self.drill.react(self.stage)
+            except Refused as error:  # the drill has changed the cluster by now
+                raise HaopError(error.message, hint="haop drill heal") from error
 
     def settle(self) -> None:
         """Wait until writes and pages succeed again, then keep the load running for the cool-down."""

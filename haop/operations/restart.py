@@ -1,10 +1,11 @@
 """`haop restart`: in place, or one node after the other with a switchover."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 
 from haop.cluster import Cluster
 from haop.cluster.feature import planned_stop
-from haop.errors import NoPrimary
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.operations import render, status
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -69,12 +70,26 @@ def rolling(
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     with audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
-        with planned_stop(cluster) as note:
+        with _refusal_only_at_first(cluster), planned_stop(cluster) as note:
             cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)
         primary = cluster.engine.observe().primary
         name = primary.name if primary else "no node"
         outcome.detail = "; ".join((*changes.summary(), f"{name} is primary"))
     return name
+
+
+@contextmanager
+def _refusal_only_at_first(cluster: Cluster) -> Iterator[None]:
+    """A switchover that is refused after a node was restarted is a failure: a refusal means that nothing changed."""
+    before = {(node.name, node.server.started_at) for node in cluster.engine.observe().reachable}
+    try:
+        yield
+    except Refused as error:
+        nodes = cluster.engine.observe().reachable
+        if restarted := [node.name for node in nodes if (node.name, node.server.started_at) not in before]:
+            message = f"only {', '.join(restarted)} restarted: {error.message}"
+            raise HaopError(message, hint="remove the cause, then repeat the command") from error
+        raise
 
 
 def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:

@@ -32,6 +32,7 @@ def execute(
     Clients of a pooler wait meanwhile. With `force`, transactions that outlast its pause_timeout are terminated.
 
     Raises:
+        Refused: the standby does not catch up, or a client's transaction is in the way.
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
     with planned_stop(cluster, note, force=force) as wrapped_note:

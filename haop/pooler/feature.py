@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
-from haop.errors import DeadlineExceeded, HaopError
+from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint, Service, State
@@ -106,7 +106,7 @@ class RunningPooler:
         """Block new transactions, and wait for open ones. With `force`, terminate those that outlast the timeout.
 
         Raises:
-            HaopError: a transaction is still open; the clients are resumed.
+            Refused: a transaction is still open; the clients are resumed.
         """
         pooler = poolers(self.cluster.project.spec.sidecars)[self.service.name]
         seconds = pooler.pause_timeout_seconds
@@ -122,7 +122,7 @@ class RunningPooler:
         if not force:
             what = "; ".join(transactions) or "it has ended by now"
             message = f"the pooler waits for a transaction, which haop switchover --force would end: {what}"
-            raise HaopError(message, hint="try again")
+            raise Refused(message, hint="try again")
         self.hold()  # even if none was found: the hold of another host's pooler may have terminated it first
 
     def resume(self) -> None:

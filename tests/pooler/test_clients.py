@@ -10,7 +10,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from haop.errors import HaopError
+from haop.errors import Refused
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -104,7 +104,7 @@ def test_switchover_pauses_writers_of_every_database_but_not_readers(shop):
 def test_open_transaction_in_other_database_blocks_switchover(shop):
     with connect(address(shop, dbname=OTHER)) as idle:
         idle.execute("BEGIN")
-        with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop"):
+        with pytest.raises(Refused, match=r"--force would end: process \d+ of shop"):
             switch_over(shop)
         idle.execute("COMMIT")
         assert value(idle, "SELECT 1") == 1

@@ -10,7 +10,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
-from haop.errors import HaopError
+from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
 from haop.operations import rejoin, switchover
 from haop.operations.up import up
@@ -63,7 +63,7 @@ def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None
     with clients(pooler_dsn(shop), 3) as writers, connect(pooler_dsn(shop)) as idle:
         idle.execute("BEGIN")
         idle.execute("SELECT length('a secret')")
-        with pytest.raises(HaopError, match=r"--force would end: process \d+ of shop, .* s \(SELECT length\(\.\.\.\)"):
+        with pytest.raises(Refused, match=r"--force would end: process \d+ of shop, .* s \(SELECT length\(\.\.\.\)"):
             switch_over(shop)
         await_writes(writers)
         assert support.primary_of(shop) == old

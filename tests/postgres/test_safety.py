@@ -157,7 +157,7 @@ def test_early_switchover_failure_spares_primary(shop: Cluster) -> None:
     before = shop.engine.observe().primary
     shop.runtime.pause(plan.new)
     try:
-        with pytest.raises(HaopError, match=f"switchover to {plan.new} failed") as raised:
+        with pytest.raises(Refused, match="switchover not started") as raised:
             switch.hand_over()
     finally:
         shop.runtime.resume(plan.new)

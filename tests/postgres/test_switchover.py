@@ -140,7 +140,7 @@ def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monk
     support.sql(shop, new, "SELECT pg_wal_replay_pause()")
     support.sql(shop, old, "SELECT pg_logical_emit_message(false, 'test', repeat('x', 1000000))")
     try:
-        with pytest.raises(HaopError, match=f"waiting for {new} to catch up with {old}"):
+        with pytest.raises(Refused, match=f"waiting for {new} to catch up with {old}"):
             switchover.execute(shop, plan, Quiet(), lambda _event, _node: None)
     finally:
         support.sql(shop, new, "SELECT pg_wal_replay_resume()")

@@ -10,7 +10,7 @@ from haop.engines.streaming import promotions, recovery, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stopped
 from haop.engines.streaming.rejoin import rejoin
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import Reachable
@@ -46,6 +46,7 @@ class Switchover:
         """Switch over, and make the old primary a standby. Returns a sentence for each standby not streaming yet.
 
         Raises:
+            Refused: the standby does not catch up, or a client's transaction is in the way.
             HaopError: the standby was not promoted; the message and the hint say which node is primary now.
         """
         self._on_event = note
@@ -59,7 +60,10 @@ class Switchover:
     def _run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         members, project = self._members, self._members.project
         with progress.step(f"checkpoint; {self.plan.new} catches up"):
-            self.catch_up()
+            try:
+                self.catch_up()
+            except HaopError as error:
+                raise _refusal(error) from error
         if not (outer_intent := intent.read(project)):  # a drill's record also says how to repair this
             intent.begin(project, "switchover", self.plan.old)
         with progress.step(f"stop {self.plan.old}, promote {self.plan.new}"):
@@ -94,7 +98,7 @@ class Switchover:
             deadline=CATCH_UP_SECONDS,
             pause=0.05,
             waiting_for=f"{self.plan.new} to catch up with {self.plan.old}",
-            hint="nothing was changed; replay on the standby may be paused, delayed, or blocked by a long query",
+            hint="replay on the standby may be paused, delayed, or blocked by a long query",
         )
 
     def hand_over(self) -> None:
@@ -129,9 +133,12 @@ class Switchover:
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)
         except HaopError as error:
+            if not self._stopping:
+                raise _refusal(error) from error
             raise HaopError(f"switchover to {self.plan.new} failed: {error.message}", hint=self._roll_back()) from error
         except BaseException:
-            self._roll_back()
+            if self._stopping:
+                self._roll_back()
             raise
         self._members.repoint_standbys(status, self.plan.new, self._note)
 
@@ -143,7 +150,7 @@ class Switchover:
         status = self._members.observe()
         node = status.node(self.plan.new)
         if not isinstance(node, Reachable):
-            raise HaopError(f"{self.plan.new} does not answer: {node.reason}", hint="nothing was changed; haop status")
+            raise HaopError(f"{self.plan.new} does not answer: {node.reason}", hint="haop status")
         lag = status.lag_bytes(node)
         return status.streams(self.plan.new) and lag is not None and lag <= MAX_LAG_BYTES
 
@@ -160,8 +167,6 @@ class Switchover:
 
     def _roll_back(self) -> str:
         """Reinstate the old primary, unless the standby was promoted. Returns the hint: which node is primary now."""
-        if not self._stopping:
-            return "nothing was changed; haop status"
         try:
             primary = self._restore_primary()
         except HaopError as error:
@@ -176,3 +181,10 @@ class Switchover:
             return recovery.settle(self._members, self.plan.old, self.plan.new)
         recovery.reinstate(self._members, self.plan.old)
         return self.plan.old
+
+
+def _refusal(error: HaopError) -> Refused:
+    """For an error before the primary was asked to stop."""
+    return Refused(
+        f"switchover not started: {error.message}", hint=f"nothing was changed; {error.hint or 'haop status'}"
+    )
