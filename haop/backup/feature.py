@@ -8,7 +8,7 @@ from pathlib import Path
 
 from haop.backup import commands, folder
 from haop.backup.config import Archive
-from haop.backup.recovery import discard_staged_copy
+from haop.backup.recovery import discard_staged_copy, forget_staged_copy
 from haop.backup.repository import Health
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
@@ -37,6 +37,10 @@ class BackupFeature(Feature):
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         discard_staged_copy(cluster, progress)
+
+    def after_deletion(self, cluster: Cluster) -> None:
+        if not cluster.project.spec.adopted:  # that volume stays
+            forget_staged_copy(cluster)
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         return commands.keep_findings(cluster.project.spec)

@@ -223,6 +223,11 @@ def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
     record.unlink(missing_ok=True)
 
 
+def forget_staged_copy(cluster: Cluster) -> None:
+    """Remove the marker of a staged copy that was deleted with its node's data."""
+    _staged_marker(cluster).unlink(missing_ok=True)
+
+
 def _discard(service: BackupService, node: str) -> None:
     with concise_errors():
         for _ in service.run_isolated(("discard-copy",), lambda _: None, node=node):

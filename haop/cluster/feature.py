@@ -50,6 +50,9 @@ class Feature:
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
         """Called by `haop failover`, not by the guard."""
 
+    def after_deletion(self, cluster: Cluster) -> None:
+        """Remove the feature's records of the data that `haop down --volumes` has deleted."""
+
     def stop(self, cluster: Cluster) -> bool:
         """Stop the feature's processes that the runtime does not manage. Returns whether one was running."""
         return False

@@ -114,6 +114,11 @@ def read(project: Project) -> History:
     return History(samples, SYSTEM_CLOCK.now().timestamp())
 
 
+def forget(project: Project) -> None:
+    """Remove the samples."""
+    (project.state / _FILE).unlink(missing_ok=True)
+
+
 def _parsed(stored: Mapping[str, Any]) -> Sample:
     return Sample(
         at=float(stored["at"]),

@@ -240,6 +240,9 @@ class DiskState:
 class GuardOperations(Protocol):
     """The guard's operations on an engine without automatic failover. The guard decides when to call them."""
 
+    def forget(self) -> None:
+        """Remove the records of a failover: the data of the nodes are deleted."""
+
     def reserve(self) -> None:
         """Reserve disk space for the records of a failover.
 

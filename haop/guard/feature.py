@@ -74,6 +74,11 @@ class GuardFeature(Feature):
                 hint="haop guard resume",
             )
 
+    def after_deletion(self, cluster: Cluster) -> None:
+        if (operations := cluster.engine.guard_operations) and not cluster.project.spec.adopted:  # that volume stays
+            operations.forget()
+            process.forget_status(cluster.project)
+
     def stop(self, cluster: Cluster) -> bool:
         return bool(process.stop(cluster.project))
 

@@ -184,6 +184,11 @@ def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
     return document if document.get("pid") == guard.pid else {}
 
 
+def forget_status(project: Project) -> None:
+    """Remove the last status, with the primary's WAL position and the problems in it."""
+    _status_file(project).unlink(missing_ok=True)
+
+
 def last_status(project: Project) -> Mapping[str, Any]:
     """The last status of any guard, running or not; empty if there is none."""
     try:

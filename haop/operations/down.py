@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 
-from haop.cluster import Cluster
-from haop.cluster.feature import stop_features
+from haop.cluster import Cluster, trends
+from haop.cluster.feature import features, stop_features
 from haop.errors import Refused
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.project import guard_hold, moved
+from haop.project import guard_hold, intent, moved
 from haop.project.audit import audited
 from haop.system.progress import Progress
 
@@ -57,9 +57,18 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
                     runtime.remove(name)
                 runtime.down(volumes=volumes, report=report if volumes else set_detail)
         if volumes:
-            moved.set_departure(cluster.project, None)
-            moved.set_arrival(cluster.project, None)
+            _forget_data(cluster)
     return tuple(order)
+
+
+def _forget_data(cluster: Cluster) -> None:
+    """Remove the records that the next cluster would take for its own. The audit trail and drill reports stay."""
+    moved.set_departure(cluster.project, None)
+    moved.set_arrival(cluster.project, None)
+    intent.clear(cluster.project)
+    trends.forget(cluster.project)
+    for feature in features():
+        feature.after_deletion(cluster)
 
 
 def _check_adopted(cluster: Cluster) -> None:

@@ -169,6 +169,7 @@ def down(
       haop down --volumes --yes
     """
     from haop.cli.output.console import ERR, OUT, Steps
+    from haop.operations import salvage
     from haop.operations.down import down as operation
 
     cluster = open_cluster(ctx, changing="down")
@@ -185,6 +186,8 @@ def down(
     OUT.print(f"stopped {', '.join(stopped)}" if stopped else deleted)
     if volumes and kept:
         OUT.print(f"kept the adopted volume {kept}: haop did not create it", soft_wrap=True)
+    if volumes and salvage.list_folders(cluster.project):
+        OUT.print("kept the discarded WAL, which has rows of these data: haop salvage list", soft_wrap=True)
 
 
 def status(

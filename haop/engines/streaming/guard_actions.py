@@ -34,6 +34,10 @@ class StreamingGuardOperations:
         unconfirmed_standbys.reserve(self._members.project)
         self._members.promotions.reserve()
 
+    def forget(self) -> None:
+        unconfirmed_standbys.forget(self._members.project)
+        self._members.promotions.forget()
+
     def keep_spare_session(self, node: str, *, candidate: bool) -> None:
         """On a busy machine a login takes a second. Without a spare session, the failover opens a new one."""
         members, endpoint = self._members, self._members.runtime.endpoint(node)

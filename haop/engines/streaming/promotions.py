@@ -87,6 +87,11 @@ class Promotions:
         state_file.reserve(self._path)
         state_file.reserve(self._last)
 
+    def forget(self) -> None:
+        """Remove both records."""
+        self._path.unlink(missing_ok=True)
+        self._last.unlink(missing_ok=True)
+
     @property
     def pending(self) -> str | None:
         """The node that was to be promoted, if it is unknown whether it was."""
