@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from hashlib import sha256
 from pathlib import Path
 from statistics import median
@@ -13,6 +14,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.table import nearest
 from haop.model.text import seconds
 from haop.project import CONFIG, Project
+from haop.project.intent import ALERT
 
 LAST = "last"
 
@@ -37,6 +39,26 @@ def history(project: Project) -> History:
         except ValueError as error:
             damaged[path] = str(error)
     return History(tuple(sorted(reports, key=lambda report: report.at, reverse=True)), damaged)
+
+
+@dataclass(frozen=True, slots=True)
+class AlertRun:
+    """A completed drill of an alert."""
+
+    at: datetime
+    alert: str
+    verdict: Result
+    reason: str | None
+
+
+def alert_runs(project: Project) -> tuple[AlertRun, ...]:
+    """The completed drills of alerts, newest first. They have no report, only an event in the audit trail."""
+    runs = []
+    for event in project.newest_events():
+        verdict, _, reason = (event.detail or "").partition(": ")
+        if event.action.startswith(f"{ALERT} ") and event.outcome == "done" and verdict in tuple(Result):
+            runs.append(AlertRun(event.at, event.action.removeprefix(f"{ALERT} "), Result(verdict), reason or None))
+    return tuple(runs)
 
 
 def find(project: Project, wanted: str) -> Path:

@@ -11,7 +11,7 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from haop.drills.history import History
+    from haop.drills.history import AlertRun, History
     from haop.drills.report import Report
     from haop.project import Project
 
@@ -89,6 +89,7 @@ def history(
 
     The newest is first. A drill became worse if its last run missed an objective and an earlier one did not, or if
     writes failed 1.5 times as long as usual, and at least 0.5 s longer. Damaged reports are skipped with a warning.
+    Drills of alerts follow in a table of their own; they have no report.
 
     \b
     Columns:
@@ -113,10 +114,16 @@ def history(
     project = load_project(ctx)
     drills, since = past.history(project), past.load(past.find(project, baseline)) if baseline else None
     worse = tuple(past.regressions(drills.reports, since))
+    alerts = past.alert_runs(project)
     if as_json:
-        console.print_json({**_document(drills), "regressions": worse})
+        console.print_json({**_document(drills), "alerts": [*map(_alert_row, alerts)], "regressions": worse})
+    elif not drills.reports and not alerts:
+        console.OUT.print("no completed drills")
     else:
-        console.OUT.print(drill_report.history(drills.reports) if drills.reports else "no completed drills")
+        if drills.reports:
+            console.OUT.print(drill_report.history(drills.reports))
+        if alerts:
+            console.OUT.print(drill_report.alert_history(alerts))
         for each in worse:
             console.OUT.print(each, style="yellow", soft_wrap=True, markup=False)
     for path, reason in drills.damaged.items():
@@ -218,3 +225,8 @@ def _row(report: "Report") -> dict[str, object]:
         "acknowledged_writes": report.measured.acknowledged_writes,
         "lost_writes": len(report.measured.lost),
     }
+
+
+def _alert_row(run: "AlertRun") -> dict[str, object]:
+    at = run.at.isoformat(timespec="milliseconds")
+    return {"at": at, "alert": run.alert, "verdict": str(run.verdict), "reason": run.reason}

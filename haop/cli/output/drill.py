@@ -10,6 +10,7 @@ from rich.text import Text
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.drills import summary
 from haop.drills.catalogue import drills
+from haop.drills.history import AlertRun
 from haop.drills.measure import Result
 from haop.drills.report import Application, Report
 from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
@@ -137,6 +138,15 @@ def history(reports: Sequence[Report]) -> FittedTable:
             *([_pages_failed(report.application)] if pages else []),
             f"{len(measured.lost)} of {measured.acknowledged_writes:,}",
         )
+    return table
+
+
+def alert_history(runs: Sequence[AlertRun]) -> FittedTable:
+    """Past drills of alerts."""
+    table = FittedTable([Column("Alert"), Column("When"), Column("Verdict"), Column("Reason", wraps=True)])
+    for run in runs:
+        when = f"{run.at.astimezone():%Y-%m-%d %H:%M:%S}"
+        table.add_row(Text(run.alert), when, _styled(run.verdict), Text(shortened(run.reason or "")))
     return table
 
 
