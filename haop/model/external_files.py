@@ -1,6 +1,6 @@
 """Files of a node outside its own folder or volume: other nodes may overwrite them, or they are lost. Pure."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 
 from haop.errors import Refused
@@ -14,28 +14,21 @@ _MOVE = "move its tables: ALTER TABLE ... SET TABLESPACE pg_default; then DROP T
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
-    """The findings of every node that answers."""
+    """One finding for each path, however many nodes have it: every standby replays a CREATE TABLESPACE."""
+    users: dict[AbsolutePath, list[str]] = {}
     for node in status.reachable:
-        yield from of_node(spec, node)
+        for entry in _outside(spec, node):
+            users.setdefault(entry, []).append(node.name)
+    for entry, nodes in users.items():
+        yield _tablespace(spec, nodes, entry) if entry.kind == "tablespace" else _setting(spec, nodes, entry)
 
 
-def of_node(spec: ClusterSpec, node: Reachable) -> Iterator[Finding]:
-    """Tablespaces and path settings of one node."""
-    own = _own_folder(spec, node.server.data_directory)
+def _outside(spec: ClusterSpec, node: Reachable) -> Iterator[AbsolutePath]:
+    """The tablespaces and path settings of one node that are not in its own folder."""
+    own = str(_own_folder(spec, node.server.data_directory))
     for entry in node.server.absolute_paths:
-        if any(
-            PurePosixPath(entry.path or "/").is_relative_to(each) for each in (str(own), *_managed_folders(spec, entry))
-        ):
-            continue
-        if entry.kind == "tablespace":
-            yield _tablespace(spec, node.name, entry)
-        else:
-            yield Finding(
-                code="path-outside",
-                severity=Severity.WARNING,
-                message=f"{entry.name} is {entry.path} on {node.name}, outside its own folder: {_risk(spec)}",
-                hint=f"ALTER SYSTEM RESET {entry.name}, or remove it from haop.toml; then haop up",
-            )
+        if not any(map(PurePosixPath(entry.path or "/").is_relative_to, (own, *_managed_folders(spec, entry)))):
+            yield entry
 
 
 def _managed_folders(spec: ClusterSpec, entry: AbsolutePath) -> tuple[str, ...]:
@@ -57,14 +50,26 @@ def require_own_data(spec: ClusterSpec, status: ClusterStatus, names: Collection
         Refused: a node's container has data outside its volume.
     """
     for node in status.reachable if spec.deployment.in_containers else ():
-        for finding in of_node(spec, node) if node.name in names else ():
-            if finding.code == "tablespace":
+        for entry in _outside(spec, node) if node.name in names else ():
+            if entry.kind == "tablespace":
+                finding = _tablespace(spec, [node.name], entry)
                 raise Refused(finding.message, hint=finding.hint)
 
 
-def _tablespace(spec: ClusterSpec, node: str, entry: AbsolutePath) -> Finding:
+def _setting(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) -> Finding:
+    return Finding(
+        code="path-outside",
+        severity=Severity.WARNING,
+        message=f"{entry.name} is {entry.path} on {', '.join(nodes)}, outside the node's own folder: {_risk(spec)}",
+        hint=f"ALTER SYSTEM RESET {entry.name}, or remove it from haop.toml; then haop up",
+    )
+
+
+def _tablespace(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) -> Finding:
+    """The finding has the name of a node, so that it blocks a switchover."""
+    names = ", ".join(nodes)
     if entry.path:
-        message = f"tablespace {entry.name} of {node} is at {entry.path}, outside its own folder: {_risk(spec)}"
+        message = f"tablespace {entry.name} of {names} is at {entry.path}, outside the node's own folder: {_risk(spec)}"
         first = (
             ""
             if spec.deployment.in_containers
@@ -72,9 +77,9 @@ def _tablespace(spec: ClusterSpec, node: str, entry: AbsolutePath) -> Finding:
         )
         hint = first + _MOVE.format(entry.name)
     else:
-        message = f"the directory of tablespace {entry.name} is missing on {node}: its tables cannot be read"
+        message = f"the directory of tablespace {entry.name} is missing on {names}: its tables cannot be read"
         hint = "mount its disk again, or restore the directory from a backup"
-    return Finding(code="tablespace", severity=Severity.ERROR, node=node, message=message, hint=hint)
+    return Finding(code="tablespace", severity=Severity.ERROR, node=nodes[0], message=message, hint=hint)
 
 
 def _risk(spec: ClusterSpec) -> str:

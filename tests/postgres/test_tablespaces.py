@@ -60,11 +60,11 @@ def create_external_tablespace(cluster: Cluster) -> Path:
 
 def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> None:
     where = create_external_tablespace(shop)
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    standby = support.standby_of(shop)
     agreed = assert_all_agree(shop)
-    assert {("tablespace", "error", primary), ("tablespace", "error", standby)} <= agreed
+    assert [each for each in agreed if each[0] == "tablespace"] == [("tablespace", "error", "db1")]
     finding = next(f for f in status.observe(shop).findings if f.code == "tablespace")
-    assert f"wide of {finding.node} is at {where}" in finding.message
+    assert f"wide of db1, db2 is at {where}" in finding.message
     assert "DROP TABLESPACE wide" in (finding.hint or "")
     with pytest.raises(Refused, match="tablespace wide"):
         rejoin.plan_rebuild(shop, standby)
@@ -127,4 +127,4 @@ def test_setting_with_external_path_is_reported(shop: Cluster) -> None:
     support.sql(shop, standby, "ALTER SYSTEM RESET ident_file")
     shop.runtime.stop(standby)
     assert len(messages) == 1
-    assert f"ident_file is /etc/elsewhere.conf on {standby}, outside its own folder" in messages[0]
+    assert f"ident_file is /etc/elsewhere.conf on {standby}, outside the node's own folder" in messages[0]
