@@ -14,7 +14,8 @@ import psutil
 import pytest
 
 from haop.cluster import Cluster
-from haop.project import guard_hold, locks
+from haop.operations import status
+from haop.project import guard_hold, intent, locks, moved
 from tests import support
 from tests.conftest import Haop
 
@@ -181,3 +182,36 @@ def test_ctrl_c_while_reacquiring_the_guard_hold_is_no_error(folder: Path, monke
     with pytest.raises(KeyboardInterrupt), guard_hold.hold(project, "up"), guard_hold.release(project, "up"):
         monkeypatch.setattr(guard_hold, "_acquire", interrupted)
     assert guard_hold.reason(project) is None
+
+
+def unfinished(shop: Cluster) -> list[tuple[str, str]]:
+    found = status.observe(shop).findings
+    return [(each.code, each.severity) for each in found if each.code in {"in-progress", "interrupted"}]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("lock", [lambda project: locks.held(project, "drill"), guard_hold.guard_may_act])
+def test_operation_is_in_progress_while_its_process_holds_a_lock(shop: Cluster, lock: Any) -> None:
+    with lock(shop.project):
+        intent.begin(shop.project, "switchover", "db1")
+        assert unfinished(shop) == [("in-progress", "info")]
+    assert unfinished(shop) == [("interrupted", "warning")]
+    with another_haop(shop.project.root):
+        assert unfinished(shop) == [("interrupted", "warning")]
+
+
+@pytest.mark.quick
+def test_running_move_is_not_called_unfinished(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    moved.set_arrival(shop.project, moved.Arrival("/old", "127.0.0.1", 1))
+    assert "complete the move" in haop("-C", "shop", "status").err
+    monkeypatch.setattr(f"{__name__}.HOLD_LOCK", HOLD_LOCK.replace('"up"', '"move"'))
+    with another_haop(shop.project.root):
+        assert "`haop move` (process" in haop("-C", "shop", "status").err
+
+
+@pytest.mark.quick
+def test_command_is_refused_while_the_guard_acts(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(guard_hold, "_WAIT_SECONDS", 0)
+    with guard_hold.guard_may_act(shop.project):
+        done = haop("-C", "shop", "switchover", "--yes")
+    assert (done.code, "the guard to finish" in done.err) == (2, True)

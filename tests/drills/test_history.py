@@ -22,6 +22,7 @@ from haop.drills.report import NOTES, Application, Event, Promoter, Report, stor
 from haop.drills.run import DrillRun
 from haop.errors import NoPrimary
 from haop.project import intent
+from haop.system import state_file
 from tests import support
 from tests.conftest import Haop
 from tests.schemas import validated
@@ -187,6 +188,42 @@ def test_application_results_are_shown_and_optional_in_old_reports(shop: Cluster
     assert "longest gap between write pages" in drawn(seen)
     assert "the application recovered later than its database: unknown" in drawn(seen)
     assert "pages" not in drawn(older)
+
+
+def test_history_lists_completed_drills_of_alerts(shop: Cluster, haop: Haop) -> None:
+    for minute, (action, outcome, detail) in enumerate(
+        (
+            ("drill alert no-primary", "done", "passed"),
+            ("drill alert deadlocks", "done", "missed: no message: [x]"),
+            ("drill alert deadlocks", "interrupted", None),
+            ("drill failover kill", "done", "passed"),
+        )
+    ):
+        shop.project.record(action, outcome, at=datetime(2026, 1, 31, 9, minute, tzinfo=UTC), detail=detail)
+    assert json.loads(haop("-C", "shop", "drill", "history", "--json").out)["alerts"] == [
+        {"at": "2026-01-31T09:01:00.000+00:00", "alert": "deadlocks", "verdict": "missed", "reason": "no message: [x]"},
+        {"at": "2026-01-31T09:00:00.000+00:00", "alert": "no-primary", "verdict": "passed", "reason": None},
+    ]
+    assert "no message: [x]" in haop("-C", "shop", "drill", "history").out
+    store_reports(shop, report())
+    both = haop("-C", "shop", "drill", "history").out
+    assert both.index(report().id) < both.index("deadlocks") < both.index("no-primary")
+
+
+def test_deleting_the_data_removes_their_records_and_keeps_the_reports(shop: Cluster, haop: Haop) -> None:
+    (stored,) = store_reports(shop, report())
+    intent.begin(shop.project, "drill failover kill", "db1")
+    names = ("trends.json", "restoring", "guard/timeline", "guard/last", "guard/behind.json", "guard/state.json")
+    for name in names:
+        state_file.replace(shop.project.state / name, "{}")
+    (shop.project.state / "salvage" / "db1-20260131T091500").mkdir(parents=True)
+    assert haop("-C", "shop", "down").code == 0
+    assert intent.read(shop.project)
+    done = haop("-C", "shop", "down", "--volumes", "--yes")
+    assert (done.code, "kept the discarded WAL" in done.out) == (0, True)
+    assert "interrupted" not in haop("-C", "shop", "status").out
+    assert [name for name in names if (shop.project.state / name).exists()] == []
+    assert stored.exists()
 
 
 def test_the_history_fits_a_narrow_terminal() -> None:

@@ -24,7 +24,7 @@ from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_local
+from tests.conftest import Haop, only_local
 from tests.support import Quiet
 
 
@@ -149,6 +149,18 @@ def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monk
     assert after
     assert (after.name, after.server.started_at) == (old, started.server.started_at)
     assert intent.read(shop.project) is None
+
+
+@only_local
+def test_blocked_switchover_is_a_refusal_only_if_nothing_changed(shop: Cluster, haop: Haop, monkeypatch) -> None:
+    monkeypatch.setattr(switching, "CATCH_UP_SECONDS", 0.1)
+    monkeypatch.setattr(switching, "MAX_LAG_BYTES", -1)
+    root, before = str(shop.project.root), [*shop.project.events()]
+    blocked = haop("-C", root, "switchover", "--yes")
+    assert (blocked.code, "nothing was changed" in blocked.err) == (2, True)
+    assert [*shop.project.events()] == before
+    rolling = haop("-C", root, "restart", "--rolling", "--yes")
+    assert (rolling.code, f"only {support.standby_of(shop)} restarted" in rolling.err) == (1, True)
 
 
 def test_switchover_rolls_back_if_candidate_dies(shop: Cluster, runtime: str) -> None:

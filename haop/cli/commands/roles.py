@@ -48,7 +48,8 @@ def switchover(
     the old primary is started as primary again.
 
     \b
-    Exit codes: 0 done, 1 failed (the old primary is primary again), 2 refused, 4 the cluster is not healthy enough.
+    Exit codes: 0 done; 1 failed (the old primary is primary again); 2 refused, or blocked by a transaction or a
+    standby that does not catch up; 4 the cluster is not healthy enough.
 
     \b
     Examples:

@@ -146,7 +146,7 @@ def alert_history(runs: Sequence[AlertRun]) -> FittedTable:
     table = FittedTable([Column("Alert"), Column("When"), Column("Verdict"), Column("Reason", wraps=True)])
     for run in runs:
         when = f"{run.at.astimezone():%Y-%m-%d %H:%M:%S}"
-        table.add_row(Text(run.alert), when, _styled(run.verdict), Text(shortened(run.reason or "")))
+        table.add_row(Text(run.alert), when, Text(run.verdict, _STYLES[run.verdict]), Text(shortened(run.reason or "")))
     return table
 
 

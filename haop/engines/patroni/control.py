@@ -8,6 +8,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -185,7 +186,10 @@ class PatroniNodes(Nodes):
                 return  # Patroni has received the request, and is carrying it out
             raise
         if not answer.accepted and "status unknown" not in str(answer.body):
-            raise HaopError(f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs")
+            not_begun = path == "/switchover" and answer.status == HTTPStatus.PRECONDITION_FAILED
+            raise (Refused if not_begun else HaopError)(
+                f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs"
+            )
 
     def any_member(self) -> str:
         """A node whose Patroni answers.
