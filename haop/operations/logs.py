@@ -102,14 +102,17 @@ def format_event(event: Event) -> str:
 
 def _log_names(cluster: Cluster, asked: Sequence[str]) -> list[str]:
     spec = cluster.project.spec
-    known = [*(node.name for node in spec.nodes), *(name for name, each in spec.sidecars.items() if each.logs_as_node)]
+    nodes = [node.name for node in spec.nodes]
+    others = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
     if spec.hosts:
-        known += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
+        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
+    known = nodes + others
     for name in asked:
         if name in spec.sidecars and name not in known:
             raise Refused(f"haop does not read the log of {name}", hint=f"docker logs {spec.name}-{name}-1")
         if name not in known:
-            hint = f"nodes and services: {', '.join(known)}; for the actions of the guard: haop events"
+            services = f"; services: {', '.join(others)}" if others else ""
+            hint = f"nodes: {', '.join(nodes)}{services}; for the actions of the guard: haop events"
             raise Refused(f"there is no node '{name}'{nearest(name, known)}", hint=hint)
     return [*dict.fromkeys(asked)] or known
 

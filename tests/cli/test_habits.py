@@ -23,7 +23,7 @@ from haop.operations.status import Assessment
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_widths import status
-from tests.conftest import Haop, require_compose
+from tests.conftest import Haop, only_local, require_compose
 
 HAOP = (sys.executable, "-m", "haop")
 REQUIRED = {"rejoin": ("db1",), "rebuild": ("db1",), "drill run": ("kill",)}
@@ -238,9 +238,13 @@ def test_psql_takes_the_options_of_psql(shop: Cluster) -> None:
     ):
         done = run(shop, "psql", *arguments, stdin="SELECT 4;")
         assert (done.code, done.out, done.err) == (0, printed, ""), arguments
-    assert "template1" in run(shop, "psql", "-l").out
     assert run(shop, "psql", "-v", "ON_ERROR_STOP=1", stdin="SELECT pear;").code == 1
     assert run(shop, "psql", "-h").out.startswith("Usage: haop psql")
+
+
+@only_local  # elsewhere this machine's psql may be too old to list the server's databases
+def test_psql_lists_databases_as_the_owner(shop: Cluster) -> None:
+    assert "template1" in run(shop, "psql", "-l").out
 
 
 def test_psql_in_a_container_reads_a_file_of_this_machine(folder: Path) -> None:
