@@ -74,7 +74,7 @@ class BackupFeature(Feature):
                 message=f"the state of the backups is unknown: {error.message}",
                 hint="haop logs",
             )
-            return
+            raise  # the other findings of backups are unknown, not over
         yield from assess(
             found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times)
         )

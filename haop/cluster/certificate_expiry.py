@@ -43,7 +43,7 @@ def examine(cluster: Cluster, *, without: Collection[str] = ()) -> Mapping[str, 
         try:
             return certificates.expiry(_peer_certificate(server, cluster.project.tls, is_postgres=is_postgres))
         except (OSError, HaopError) as error:
-            return Gap(f"{name}: {error}")
+            return Gap(f"{name}: {error}", failed=True)
 
     with ThreadPoolExecutor(len(servers) or 1, thread_name_prefix="certificates") as pool:
         return dict(zip(servers, pool.map(expiry, servers), strict=True))

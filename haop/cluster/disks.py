@@ -1,36 +1,54 @@
-"""Findings and errors about a full disk."""
+"""Findings and errors about a disk that is full, or refuses writes."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
-from itertools import compress
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.model.finding import Finding, Severity
-from haop.model.status import ClusterStatus
+from haop.model.finding import Finding, Severity, not_examined
+from haop.model.status import ClusterStatus, NoAnswer
 from haop.postgres import examine
-from haop.postgres.connection import DISK_FULL
+from haop.postgres.connection import DISK_FULL, Unanswered
 from haop.system.clock import SYSTEM_CLOCK
 
 _ENOSPC_TEXT = "No space left on device"
+# The SQLSTATEs of errcode_for_file_access in elog.c: read-only or no permission, I/O errors, all others.
+_FILE_ERRORS = ("42501", "58", "XX000")
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings about running servers with a full disk. A primary's names no node, so that it blocks no switchover."""
+    """Findings about running servers that cannot write. A primary's names no node, so that it blocks no switchover."""
     nodes = [*status.reachable]
     with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
-        full = [*pool.map(lambda node: examine.is_disk_full(node.endpoint, cluster.accounts.admin), nodes)]
-    for node in compress(nodes, full):
-        is_primary = node in status.primaries
+        failures = [*pool.map(lambda node: examine.write_failure(node.endpoint, cluster.accounts.admin), nodes)]
+    for node, failure in zip(nodes, failures, strict=True):
+        if failure:
+            yield from _cannot_write(node.name, failure, is_primary=node in status.primaries)
+
+
+def _cannot_write(name: str, failure: Unanswered, *, is_primary: bool) -> Iterator[Finding]:
+    """Nothing for a server that has just stopped: the next observation reports that."""
+    node, effect = (None, "writes fail") if is_primary else (name, "its replication will stop")
+    if failure.code == DISK_FULL:
         yield Finding(
             code="disk-full",
             severity=Severity.ERROR,
-            node=None if is_primary else node.name,
-            message=f"the disk of {node.name} is full: {'writes fail' if is_primary else 'its replication will stop'}",
+            node=node,
+            message=f"the disk of {name} is full: {effect}",
             hint="make room on it, but delete nothing in pg_wal; to see what retains WAL: haop doctor",
         )
+    elif failure.code and failure.code.startswith(_FILE_ERRORS):
+        yield Finding(
+            code="disk-unwritable",
+            severity=Severity.ERROR,
+            node=node,
+            message=f"{name} cannot write to its disk, so {effect}: {failure.message}",
+            hint="look for a read-only mount, disk errors (dmesg), a quota, or changed permissions",
+        )
+    elif failure.kind is NoAnswer.SILENT:
+        yield not_examined(f"the disk of {name}", f"a test write hangs: {failure.message}")
 
 
 @contextmanager

@@ -14,6 +14,11 @@ from haop.system.progress import Progress
 class Feature:
     """Each hook does nothing by default. It is called whether `haop.toml` enables the feature or not."""
 
+    @property
+    def name(self) -> str:
+        """The name of the feature's package."""
+        return self.__module__.removesuffix(".feature").rpartition(".")[2]
+
     def before_up(self, cluster: Cluster) -> None:
         """Raise `Refused` if the feature could not start. Changes nothing."""
 

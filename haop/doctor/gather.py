@@ -82,7 +82,7 @@ def _attempt(read: Callable[[], T]) -> T | Gap:
     try:
         return read()
     except (HaopError, OSError) as problem:
-        return Gap(problem.message if isinstance(problem, HaopError) else str(problem))
+        return Gap(problem.message if isinstance(problem, HaopError) else str(problem), failed=True)
 
 
 def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]) -> dict[str, T]:
@@ -94,7 +94,7 @@ def _server(cluster: Cluster, node: NodeStatus) -> ServerFacts | Gap:
     if isinstance(node, Unreachable):
         return Gap(f"{node.name}: {node.reason}")
     server = _attempt(lambda: examine.server(node.endpoint, cluster.accounts.admin, cluster.project.spec.database))
-    return Gap(f"{node.name}: {server.why}") if isinstance(server, Gap) else server
+    return Gap(f"{node.name}: {server.why}", failed=True) if isinstance(server, Gap) else server
 
 
 def _is_stopped(node: NodeStatus) -> bool:
@@ -105,7 +105,7 @@ def _has_primary_data(cluster: Cluster, node: NodeStatus) -> bool | Gap:
     if not _is_examinable(cluster, node.name):
         return Gap(f"{node.name} has no container: its volume cannot be examined")
     answer = _attempt(lambda: cluster.engine.role_on_disk(node.name) is Role.PRIMARY)
-    return Gap(f"{node.name}: {answer.why}") if isinstance(answer, Gap) else answer
+    return Gap(f"{node.name}: {answer.why}", failed=True) if isinstance(answer, Gap) else answer
 
 
 def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
@@ -119,7 +119,7 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
     except Refused as problem:
         return problem.message, problem.hint or "haop up refuses with the same message"
     except (HaopError, OSError) as problem:
-        return Gap(str(problem))
+        return Gap(str(problem), failed=True)
     return None
 
 
@@ -212,7 +212,7 @@ def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> Con
             wanted_hash=hashes.get(service),
         )
     except HaopError as problem:
-        return Gap(f"{service}: {problem.message}")
+        return Gap(f"{service}: {problem.message}", failed=True)
     return container or Gap(f"{service} has no container")
 
 

@@ -42,7 +42,7 @@ def etcd_members(cluster: Cluster | Gap) -> Mapping[str, EtcdMemberFacts | Gap]:
         try:
             return client.examine(Endpoint(hosts_spec.host(name).address, hosts_spec.etcd_port), cluster.project.tls)
         except HaopError as problem:
-            return Gap(f"etcd on {name}: {problem.message}")
+            return Gap(f"etcd on {name}: {problem.message}", failed=True)
 
     with ThreadPoolExecutor(len(hosts_spec.voters), thread_name_prefix="doctor") as pool:
         return dict(zip(hosts_spec.voters, pool.map(examine_member, hosts_spec.voters), strict=True))
@@ -65,7 +65,7 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
             if isinstance(answer.body, dict) and answer.body:
                 return answer.body
             reasons.append(f"{node.name}: {answer.body}")
-    return Gap(f"Patroni's settings: {'; '.join(reasons)}")
+    return Gap(f"Patroni's settings: {'; '.join(reasons)}", failed=True)
 
 
 def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
@@ -104,7 +104,7 @@ def node_probes(cluster: Cluster | Gap) -> Mapping[str, HostFacts | Gap]:
             }
             return examination.probe_network(cluster.runtime.containers(node), node, others)
         except HaopError as problem:
-            return Gap(f"{node}: {problem.message}")
+            return Gap(f"{node}: {problem.message}", failed=True)
 
     names = [node.name for node in spec.nodes]
     with ThreadPoolExecutor(len(names), thread_name_prefix="doctor") as pool:

@@ -128,7 +128,7 @@ def _stack(cluster: Cluster) -> StackFacts | Gap:
         edited = render.edited(project, changes)
         files = [project.state / "secrets" / s.name / p for s in cluster.services().values() for p in s.secrets]
     except (HaopError, OSError, UnicodeDecodeError) as problem:
-        return Gap(f"stack/ cannot be compared: {problem}")
+        return Gap(f"stack/ cannot be compared: {problem}", failed=True)
     missing = is_mounted and not all(path.exists() for path in files)
     return StackFacts(stale=tuple(n for n in changes.diffs if n not in edited), edited=edited, mounts_missing=missing)
 
@@ -148,7 +148,7 @@ def _git(project: Project) -> GitFacts | Gap:
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
     except (HaopError, OSError) as problem:
-        return Gap(f"git does not answer: {problem}")
+        return Gap(f"git does not answer: {problem}", failed=True)
 
 
 # A repository's own configuration may name a program for git to run.

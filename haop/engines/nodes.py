@@ -15,7 +15,7 @@ from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
 from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Sessions, Unanswered, connected
+from haop.postgres.connection import BoundedConnection, Login, Sessions, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
@@ -85,6 +85,21 @@ def observe_cluster(
         primary = observe_node(status.primary.name)
         status = replace(status, nodes=tuple(primary if n.name == primary.name else n for n in status.nodes))
     return status
+
+
+def observe_servers(spec: ClusterSpec, runtime: Runtime, admin: Login) -> ClusterStatus:
+    """Query only the servers, if the runtime does not answer. Fences are then unknown: decide nothing on the result."""
+
+    def observe_node(name: str) -> NodeStatus:
+        endpoint, service = runtime.endpoint(name), ServiceState(State.UNKNOWN)
+        try:
+            with connected(endpoint, admin) as session:
+                return Reachable(name=name, endpoint=endpoint, service=service, server=observe.server_state(session))
+        except Unanswered as error:
+            return Unreachable(name=name, endpoint=endpoint, service=service, reason=error.message)
+
+    with ThreadPoolExecutor(max_workers=len(spec.nodes), thread_name_prefix="observe") as pool:
+        return ClusterStatus(tuple(pool.map(observe_node, [node.name for node in spec.nodes])), SYSTEM_CLOCK.now())
 
 
 def _node(

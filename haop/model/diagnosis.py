@@ -35,6 +35,7 @@ class Gap:
     """Something that could not be examined, and the reason: "db2: stopped"."""
 
     why: str
+    failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +61,7 @@ class Diagnosis:
     why: str
     findings: tuple[Finding, ...] = ()
     gaps: tuple[str, ...] = ()
+    failed: bool = False  # one of the gaps is an error
 
     @property
     def outcome(self) -> CheckOutcome:
@@ -82,10 +84,11 @@ class Check(Generic[Facts]):
 
     def examine(self, facts: Facts) -> Diagnosis:
         """Run the check."""
-        findings, gaps = [], []
+        findings, gaps, failed = [], [], False
         for result in self.judge(facts):
             if isinstance(result, Gap):
                 gaps.append(result.why)
+                failed |= result.failed
             else:
                 findings.append(
                     Finding(
@@ -103,6 +106,7 @@ class Check(Generic[Facts]):
             why=self.why,
             findings=tuple(findings),
             gaps=tuple(dict.fromkeys(gaps)),
+            failed=failed,
         )
 
 

@@ -21,3 +21,16 @@ class Finding:
     message: str
     node: str | None = None
     hint: str | None = None
+
+
+NOT_EXAMINED = "not-examined"
+
+
+def not_examined(part: str, why: str) -> Finding:
+    """A part of the cluster could not be examined: its findings are missing, which does not mean that they are over."""
+    return Finding(
+        code="not-examined",
+        severity=Severity.WARNING,
+        message=f"{part} could not be examined: {why}",
+        hint="correct that reason; until then haop can miss problems there",
+    )

@@ -1,17 +1,22 @@
 """`haop status`: the state of the cluster, and its problems."""
 
-from collections.abc import Iterator, Mapping
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from haop.cluster import Cluster, access, capacity, disks, limits
 from haop.cluster.feature import features
+from haop.engines.nodes import observe_servers
+from haop.errors import HaopError
 from haop.model import external_files
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
-from haop.model.service import ServiceState
+from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.project import Project, intent
 
+_LOG = logging.getLogger(__name__)
 # Replication problems of the whole cluster. Those of a single node have the node's name.
 _CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}
 
@@ -27,8 +32,19 @@ class Assessment:
 
 
 def observe(cluster: Cluster) -> Assessment:
-    """Query all nodes at once, and assess the result."""
-    return _assess(cluster, cluster.engine.observe())
+    """Query all nodes at once, and assess the result. A part that cannot be examined is a finding, and hides no other.
+
+    Raises:
+        HaopError: nothing can be seen: the runtime does not answer, nor does any server.
+    """
+    try:
+        status = cluster.engine.observe()
+    except (HaopError, OSError) as error:
+        status = observe_servers(cluster.project.spec, cluster.runtime, cluster.accounts.admin)
+        if not any(status.reachable):
+            raise
+        return _assess(cluster, status, runtime_problem=_reason(error))
+    return _assess(cluster, status)
 
 
 def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None:
@@ -42,18 +58,48 @@ def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None
     return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)
 
 
-def _assess(cluster: Cluster, status: ClusterStatus) -> Assessment:
+def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None = None) -> Assessment:
     spec = cluster.project.spec
-    sidecars = {name: cluster.runtime.state(name) for name in spec.sidecars}
-    findings = (*assess(spec, status), *external_files.assess(spec, status), *assess_containers(spec, status, sidecars))
-    findings += (*_unfinished(cluster.project),)
-    findings += (*cluster.engine.findings(status), *access.findings(cluster, status), *disks.findings(cluster, status))
-    findings += tuple(capacity.findings(cluster, status))
-    findings += tuple(finding for feature in features() for finding in feature.findings(cluster, status))
+    sidecars = dict.fromkeys(spec.sidecars, ServiceState(State.UNKNOWN))
+
+    def services() -> Iterable[Finding]:
+        if runtime_problem:  # it is not asked again: each request may wait for a timeout
+            raise HaopError(runtime_problem)
+        sidecars.update({name: cluster.runtime.state(name) for name in spec.sidecars})
+        return assess_containers(spec, status, sidecars)
+
+    parts: dict[str, Callable[[], Iterable[Finding]]] = {
+        "the runtime": services,
+        "the record of operations": partial(_unfinished, cluster.project),
+        "the engine": partial(cluster.engine.findings, status),
+        "the access of the roles": partial(access.findings, cluster, status),
+        "the disks": partial(disks.findings, cluster, status),
+        "the capacity": partial(capacity.findings, cluster, status),
+        **{f"the {feature.name} feature": partial(feature.findings, cluster, status) for feature in features()},
+    }
+    findings = (*assess(spec, status), *external_files.assess(spec, status))
+    findings += tuple(finding for part, examine in parts.items() for finding in _examined(part, examine))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), sidecars)
+
+
+def _examined(part: str, examine: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
+    """The findings of one part, as far as it gets; then why it got no further."""
+    try:
+        yield from examine()
+    except Exception as error:  # noqa: BLE001 - not even a bug may hide the rest of an outage
+        _LOG.debug("%s could not be examined", part, exc_info=error)
+        yield not_examined(part, _reason(error))
+
+
+def _reason(error: Exception) -> str:
+    if isinstance(error, HaopError):
+        return error.message
+    if isinstance(error, OSError):
+        return f"{error.strerror} ({error.filename})" if error.filename else error.strerror or str(error)
+    return f"a bug in haop ({type(error).__name__}); haop --verbose status shows where"  # its text may have secrets
 
 
 def _unfinished(project: Project) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Diagnostic queries: the facts for `haop doctor`, `pg_hba.conf`, and whether the disk is full."""
+"""Diagnostic queries: the facts for `haop doctor`, `pg_hba.conf`, and whether the server can write."""
 
 from dataclasses import replace
 from typing import Any
@@ -10,7 +10,7 @@ from haop.model.diagnosis import HbaRule, ServerFacts
 from haop.model.service import Endpoint
 from haop.model.settings import Pending
 from haop.postgres import stats
-from haop.postgres.connection import DISK_FULL, BoundedConnection, Login, Unanswered, connected, query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, query
 from haop.system.clock import SYSTEM_CLOCK
 
 _SECONDS = 10.0
@@ -74,11 +74,11 @@ def hba_rules(connection: BoundedConnection) -> tuple[HbaRule, ...]:
         return tuple(HbaRule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
 
 
-def is_disk_full(endpoint: Endpoint, admin: Login) -> bool:
-    """Whether a test write fails with disk_full; False if the server does not answer: the next probe reports that."""
+def write_failure(endpoint: Endpoint, admin: Login) -> Unanswered | None:
+    """Why a test write to a temporary file fails; None if it succeeds."""
     try:
         with connected(endpoint, admin) as connection:
             connection.execute(query("room"))
     except Unanswered as error:
-        return error.code == DISK_FULL
-    return False
+        return error
+    return None

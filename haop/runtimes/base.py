@@ -164,7 +164,7 @@ class Runtime(Protocol):
         try:
             return examination.data_directory(self.containers(name), name)
         except HaopError as error:
-            return Gap(f"{name}: {error.message}")
+            return Gap(f"{name}: {error.message}", failed=True)
 
     def cut(self, name: str, *, clients: bool = True) -> None:
         """Disconnect a node from its peers and, by default, its clients; only for a deployment `in_containers`."""

@@ -488,6 +488,8 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
 def test_every_finding_of_status_has_its_check() -> None:
     status = (
         "operations/status.py",
+        "model/finding.py",
+        "project/losses.py",
         "cluster/access.py",
         "cluster/disks.py",
         "cluster/limits.py",
@@ -546,6 +548,14 @@ def test_unexamined_check_never_passes() -> None:
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))
+
+
+def test_only_a_check_that_failed_to_run_is_inconclusive() -> None:
+    facts = healthy_facts("local")
+    assert doctor.exit_code(judge(project(git=Gap("does not apply"))(facts))) == 0
+    broken = project(git=Gap("git does not answer", failed=True))(facts)
+    assert doctor.exit_code(judge(broken)) == 5
+    assert doctor.exit_code(judge(project(env_mode=0o644)(broken))) == 3
 
 
 def test_a_finding_on_one_node_does_not_hide_that_another_was_not_examined() -> None:

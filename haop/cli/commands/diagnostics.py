@@ -113,7 +113,7 @@ def doctor(
       etcd's NOSPACE alarm
 
     \b
-    Exit codes: 0 no errors, 3 errors, 4 no primary or two primaries.
+    Exit codes: 0 no errors, 3 errors, 4 no primary or two primaries, 5 no errors, but a check failed to run.
 
     \b
     Examples:

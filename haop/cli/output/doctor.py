@@ -18,10 +18,12 @@ from haop.model.text import one_line
 
 
 def exit_code(examination: Examination) -> int:
-    """4 with no primary or two primaries, 3 with errors, else 0."""
+    """4 with no primary or two primaries, 3 with errors, 5 if a check failed to run, else 0."""
     if examination.health in {Health.NO_PRIMARY, Health.TWO_PRIMARIES}:
         return 4
-    return 3 if examination.count(Severity.ERROR) else 0
+    if examination.count(Severity.ERROR):
+        return 3
+    return 5 if any(diagnosis.failed for diagnosis in examination.diagnoses) else 0
 
 
 def report(examination: Examination) -> RenderableType:

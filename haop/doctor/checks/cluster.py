@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Gap, Group, Results, Symptom
-from haop.model.finding import Finding
+from haop.model.finding import NOT_EXAMINED, Finding
 from haop.pooler.config import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."
@@ -97,6 +97,8 @@ def _check(
 ) -> Check[Facts]:
     def judge(facts: Facts) -> Results:
         yield from gaps(facts)
+        # Any part of haop status may be the one that would have had this finding.
+        yield from (Gap(each.message, failed=True) for each in facts.finding_codes.get(NOT_EXAMINED, ()))
         yield from map(symptom, facts.finding_codes.get(code, ()))
 
     group = Group.CONTAINERS if runtime == "compose" else Group.CLUSTER
@@ -164,6 +166,8 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("tablespace", "every tablespace is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),
+    _check("not-examined", "haop status sees every part", "What is not examined may be broken."),
+    _check("disk-unwritable", "no disk refuses writes", "A server on a read-only disk still answers.", _node_gaps),
     _check("disk-full", "every server can write to its disk", "A server with a full disk still answers.", _node_gaps),
     _check("disk-filling", "no disk will be full within a day", "A full disk stops the primary.", _node_gaps),
     _check("slot-growing", "no slot retains much WAL", "A slot retains WAL until its reader has it.", _node_gaps),

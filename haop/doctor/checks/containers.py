@@ -210,7 +210,7 @@ def container_outdated(facts: Facts) -> Results:
         if isinstance(container, Gap):
             yield container
         elif container.outdated is None:
-            yield Gap(f"{name}: Compose cannot read stack/compose.yaml")
+            yield Gap(f"{name}: Compose cannot read stack/compose.yaml", failed=True)
         elif container.outdated:
             yield info(
                 f"{name} was created from an older stack/compose.yaml", node=name, hint="recreate it: haop up --yes"

@@ -105,7 +105,7 @@ def definer_open(facts: Facts) -> Results:
 def docker_exposes_containers(facts: Facts) -> Results:
     """Ports that are published on 127.0.0.1, but that machines on the same network can reach."""
     if facts.machine.engine is None:
-        yield Gap("Docker does not report its version")
+        yield Gap("Docker does not report its version", failed=True)
     elif facts.machine.system == "linux" and facts.machine.engine < 28:
         yield info(
             f"Docker {facts.machine.engine} lets machines on the same network reach the containers' published ports",
@@ -116,7 +116,7 @@ def docker_exposes_containers(facts: Facts) -> Results:
 def _database_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.primary_gaps()
     if (primary := facts.primary and facts.reachable_servers.get(facts.primary.name)) and primary.closed:
-        yield Gap(f"database {facts.spec.database}: {primary.closed}")
+        yield Gap(f"database {facts.spec.database}: {primary.closed}", failed=True)
 
 
 @checking(

@@ -112,8 +112,8 @@ class LocalFolders:
                 while chunk := file.read(_CHUNK):
                     yield chunk
 
-    def prepare(self, service: Service) -> Path:
-        """Create the folders and secrets of a service; returns its folder."""
+    def prepare(self, service: Service) -> None:
+        """Create the folders and secrets of a service."""
         home, built = self.home / service.name, service.files if service.build is None else {}  # not an image's files
         files = {name: path.read_text() for name, path in built.items()}
         if not os.path.lexists(self.home):
@@ -133,7 +133,6 @@ class LocalFolders:
                 private_files.write(home / "secrets" / path, text)
             for name, text in files.items():  # the servers' user may not be able to read them where they are
                 private_files.write(home / "files" / name, text)
-        return home
 
     def chown_empty(self, folder: Path) -> None:
         """Give the servers' user ownership of an empty folder that `haop.toml` names.

@@ -84,7 +84,7 @@ class LocalRuntime(Runtime):
         except FileNotFoundError:
             return Gap(f"{name} has no data yet")
         except (HaopError, OSError) as error:
-            return Gap(f"{name}: {error}")
+            return Gap(f"{name}: {error}", failed=True)
         return DiskFacts(
             filesystem=str(status.st_dev),
             free_bytes=disk.f_bavail * disk.f_frsize,
@@ -168,6 +168,7 @@ class LocalRuntime(Runtime):
                 self._spawn(service)
 
     def _spawn(self, service: Service) -> None:
+        self._folders.prepare(service)
         argv, environment = self._program(service)
         if service.volume and service.volume.source:
             self._folders.chown_empty(Path(service.volume.source))
@@ -181,7 +182,9 @@ class LocalRuntime(Runtime):
             raise
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """Runs as the servers' user."""
+        """Runs as the servers' user. A running service has its files: they are not written, as the disk may be full."""
+        if not self.data.process(service.name):
+            self._folders.prepare(service)
         argv, environment = self._program(service)
         done = run(
             (*argv, *arguments), run_as=self.run_as, environment=environment, cwd=Path("/"), timeout=_SCRIPT_SECONDS
@@ -192,6 +195,7 @@ class LocalRuntime(Runtime):
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Runs as the servers' user. The network is not isolated here, so the script must not use it."""
+        self._folders.prepare(service)
         argv, environment = self._program(service)
         target = self._folders.sibling(node or service.name, RESTORED)
         more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": str(target.parent / "secrets/superuser_password")}
@@ -200,8 +204,8 @@ class LocalRuntime(Runtime):
         )
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
-        """The command line and environment of a service's script; also writes the service's files."""
-        home = self._folders.prepare(service)
+        """The command line and environment of a service's script."""
+        home = self._folders.home / service.name
         environment = {
             **service.environment,
             "HAOP_LISTEN": _HOST,
