@@ -11,7 +11,7 @@ TASKS = {
     "Connect": ("psql", "dsn"),
     "Find out what is wrong": ("doctor", "explain", "events", "check", "report"),
     "Stop and maintain": ("down", "restart", "switchover", "render"),
-    "After a failure": ("failover", "rejoin", "rebuild", "salvage"),
+    "After a failure": ("failover", "rejoin", "rebuild", "salvage", "acknowledge"),
     "Back up and restore": ("backup", "restore", "restore-point", "copy"),
     "Automatic failover and alerts": ("guard", "notify", "metrics"),
     "Move in and out": ("adopt", "move", "join", "export"),

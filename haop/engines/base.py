@@ -262,8 +262,13 @@ class GuardOperations(Protocol):
             primary: the name, the timeline and the end of the WAL of the primary, if known.
         """
 
-    def fail_over(self, note: EventCallback, *, silent: frozenset[str], certain: bool) -> "Promotion":
-        """Fence, salvage, promote. Unless `certain`, promote only a standby that has all WAL after the salvage."""
+    def fail_over(
+        self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
+    ) -> "Promotion":
+        """Fence, salvage, promote. Unless `certain`, promote only a standby that has all WAL after the salvage.
+
+        `flushed` is the primary, its timeline and the end of its WAL, as last seen.
+        """
 
     def reinstate(self) -> tuple[str, ...]:
         """Reinstate the fenced primary, if there is certainly no other. Returns the nodes that were fenced."""

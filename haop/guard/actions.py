@@ -19,7 +19,7 @@ from haop.guard.problems import Problems, describe_error, is_expected
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
-from haop.project import guard_hold, intent
+from haop.project import guard_hold, intent, losses
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
@@ -87,13 +87,16 @@ class Actions:
             files.needs_lost_wal,
         )
 
-    def fail_over(self, decision: FailOver, silent: frozenset[str], latest_reason: Callable[[], str]) -> str:
+    def fail_over(
+        self, decision: FailOver, silent: frozenset[str], latest_reason: Callable[[], str], position: WalPosition | None
+    ) -> str:
         """Fence, salvage, promote. Returns the new primary.
 
         Args:
             decision: the failed primary and the reason.
             silent: nodes that are known not to answer.
             latest_reason: returns the most recent failure reason that the runtime has reported.
+            position: the WAL position of the primary, as last seen.
 
         Raises:
             HaopError: no standby was promoted.
@@ -113,8 +116,9 @@ class Actions:
             return ", ".join(f"{each['event']} {each['node']} +{each['at'] - started_at:.3f} s" for each in phases[1:])
 
         _LOG.info("%s: %s; failing over", decision.old or "cluster", decision.why)
+        flushed = (position.node, position.timeline, position.lsn) if position else None
         try:
-            done = self._operations.fail_over(note, silent=silent, certain=decision.candidate_verified)
+            done = self._operations.fail_over(note, silent=silent, certain=decision.candidate_verified, flushed=flushed)
         except Exception as error:
             detail = "; ".join(filter(None, (decision.why, steps(), describe_error(error))))
             self._record(_FAILOVER, "failed", decision.old, detail, started_at, phases=phases)
@@ -166,6 +170,12 @@ class Actions:
         started_at = time.monotonic()
         fenced = self._operations.reinstate()
         loss = "nothing, unless the WAL of the old primary is damaged"
+        kept = self._cluster.engine.save_discarded_wal()  # stores the loss, if the node recovered without some WAL
+        with suppress(HaopError, OSError):
+            known = [each.extent for each in losses.read(self._cluster.project) if each.node in fenced]
+            loss = "; ".join(known) or (loss if kept else f"nothing; {', '.join(fenced)} has recovered its own WAL")
+        if kept:
+            self._record("guard kept WAL", "done", ", ".join(fenced), kept, started_at)
         self._record("guard reinstate", "done", ", ".join(fenced), why, started_at, loss=loss)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
@@ -191,10 +201,13 @@ class Actions:
         """PostgreSQL's system identifier of a node, from its files; "" if that cannot be read."""
         return self._operations.system_identifier(node)
 
-    def report_lost_wal(self, node: str, why: str) -> None:
+    def report_lost_wal(self, before: WalPosition, now: WalPosition, why: str) -> None:
         """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""
+        node, cause = now.node, f"{now.node} recovered from a crash without them"
+        loss = losses.Loss(node=node, timeline=now.timeline, begin=now.lsn.position, end=before.lsn.position, why=cause)
+        losses.add(self._cluster.project, loss)
         if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
-            self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=f"the last commits of {node}")
+            self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=loss.extent)
 
     def report_problem(self, what: str, error: Exception, node: str | None = None) -> None:
         """Report a failed action: log and record it at intervals, and show it for as long as it lasts."""

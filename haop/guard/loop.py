@@ -149,8 +149,8 @@ class Guard:
         same = before and before.system and (before.node, before.timeline) == (node, timeline)
         system = before.system if before and same and flushed >= before.lsn else self._actions.system_identifier(node)
         self._position = WalPosition(node, system, timeline, flushed)
-        if why := self._position.lost_since(before):
-            self._actions.report_lost_wal(node, why)
+        if before and (why := self._position.lost_since(before)):
+            self._actions.report_lost_wal(before, self._position, why)
 
     def _check_maintenance(self) -> None:
         project, before = self._cluster.project, self._drill
@@ -218,7 +218,7 @@ class Guard:
             else lambda: decision.why
         )
         try:
-            promoted = self._actions.fail_over(decision, silent, reason)
+            promoted = self._actions.fail_over(decision, silent, reason, self._position)
         finally:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 

@@ -32,5 +32,5 @@ def not_examined(part: str, why: str) -> Finding:
         code="not-examined",
         severity=Severity.WARNING,
         message=f"{part} could not be examined: {why}",
-        hint="correct that reason; until then haop can miss problems there",
+        hint="correct that reason; until then, problems there are not reported",
     )

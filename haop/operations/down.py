@@ -8,7 +8,7 @@ from haop.errors import Refused
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.project import guard_hold, intent, moved
+from haop.project import guard_hold, intent, losses, moved
 from haop.project.audit import audited
 from haop.system.progress import Progress
 
@@ -65,6 +65,7 @@ def _forget_data(cluster: Cluster) -> None:
     """Remove the records that the next cluster would take for its own. The audit trail and drill reports stay."""
     moved.set_departure(cluster.project, None)
     moved.set_arrival(cluster.project, None)
+    losses.forget(cluster.project)
     intent.clear(cluster.project)
     trends.forget(cluster.project)
     for feature in features():

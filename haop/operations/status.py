@@ -14,7 +14,7 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
-from haop.project import Project, intent
+from haop.project import Project, intent, losses
 
 _LOG = logging.getLogger(__name__)
 # Replication problems of the whole cluster. Those of a single node have the node's name.
@@ -71,6 +71,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     parts: dict[str, Callable[[], Iterable[Finding]]] = {
         "the runtime": services,
         "the record of operations": partial(_unfinished, cluster.project),
+        "the record of losses": partial(losses.findings, cluster.project),
         "the engine": partial(cluster.engine.findings, status),
         "the access of the roles": partial(access.findings, cluster, status),
         "the disks": partial(disks.findings, cluster, status),

@@ -21,7 +21,7 @@ LIMIT = 4 * 2**20
 # First words of the actions that are kept for ever; the prefix "guard" does not count.
 KEPT = frozenset({
     "init", "adopt", "failover", "switchover", "reinstate", "fence", "rejoin", "rebuild", "drill", "change", "doctor",
-    "down", "salvage", "promotion", "kept", "lost", "kill",
+    "down", "salvage", "promotion", "kept", "lost", "kill", "acknowledge",
 })  # fmt: skip
 
 Values = dict[str, Any]

@@ -7,7 +7,7 @@ from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.project import guard_hold
+from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -48,6 +48,7 @@ def test_guard_reports_wal_lost_in_crash_recovery(shop: Cluster, haop: Haop) -> 
     assert len(events(shop, "guard lost WAL")) == 1
     [missing] = invariants.reported_gaps(await_event(shop, "guard kept WAL"))
     assert begin <= missing.begin < end <= (missing.end or end)
+    assert len(losses.acknowledge(shop.project)) == 1
 
 
 def _position(cluster: Cluster, node: str) -> tuple[int, Lsn]:

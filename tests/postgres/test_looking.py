@@ -20,7 +20,7 @@ from tests.conftest import Haop
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime="local")
+        made = support.make_project(folder / "shop", runtime="local", parameters={"fsync": "on"})
         (folder / "backups").mkdir()
         with (made.project.root / "haop.toml").open("a") as config:
             config.write(f'\n[backup]\nrepository = "{folder / "backups"}"\naccept_same_disk = true\n')
@@ -60,7 +60,7 @@ def test_a_part_that_fails_hides_no_other(shop, haop, monkeypatch, *, owner, nam
     assert "s3cret" not in str(seen.findings)
     shown = haop("-C", str(shop.project.root), "doctor", "--json")
     outcomes = {check["code"]: check["outcome"] for check in json.loads(shown.out)["checks"]}
-    assert (shown.code, outcomes["backup-failed"]) == (5, "not examined")
+    assert (shown.code, outcomes["backup-failed"]) == (5, "not examined"), shown.out
 
 
 def test_a_primary_whose_disk_refuses_writes_is_not_healthy(shop: Cluster) -> None:

@@ -12,6 +12,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.operations import failover, rejoin, status
 from haop.operations.up import up
+from haop.project import losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.soak.damage import damage
@@ -46,6 +47,7 @@ def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) 
     rejoin.rebuild(shared, standby, Quiet())
     (kept,) = (shared.project.state / "salvage").glob(f"{standby}-1-*")
     assert list(kept.glob("0*"))
+    losses.acknowledge(shared.project)
     assert up(shared, Quiet()).health == "healthy"
 
 
@@ -96,6 +98,7 @@ def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> No
     [kept] = (shop.project.state / "salvage").glob("db1-1-*-lost")
     assert json.loads((kept / "meta.json").read_text())["from_lsn"] == str(gap.begin)
     assert [path.stat().st_size for path in kept.glob("0*")] == [2**24]
+    assert len(losses.acknowledge(shop.project)) == 1
     support.sql(shop, "db1", "INSERT INTO counted VALUES (2)")
     shop.runtime.kill("db1")
     assert up(shop, Quiet()).health == "healthy"

@@ -24,7 +24,7 @@ from haop.operations import failover, rejoin, status
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
-from haop.project import load
+from haop.project import load, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
@@ -61,6 +61,7 @@ def rejoin_all(cluster: Cluster) -> None:
     for node in found.nodes:
         if node.name != found.primary.name and not found.streams(node.name):
             rejoin.rejoin(cluster, node.name, ignore_event)
+    losses.forget(cluster.project)
     support.await_health(cluster)
 
 
@@ -255,6 +256,7 @@ def test_damaged_wal_is_reported_as_missing(
         *(["--accept-loss"] if durability == "sync" else []),
     )
     assert done.code == 3
+    assert [each.end for each in losses.read(shop.project)] == ([] if durability == "sync" else [whole.position])
     (found,) = json.loads(done.out)["salvaged"]
     assert not found["complete"]
     assert (found["missing_to_lsn"], found["missing_bytes"]) == (
@@ -337,7 +339,7 @@ from pathlib import Path
 from haop.engines.streaming.engine import StreamingEngine
 from haop.operations import failover
 from haop.cluster import Cluster
-from haop.project import load
+from haop.project import load, losses
 from haop.system.waiting import wait_until
 
 def die(*_, **__):

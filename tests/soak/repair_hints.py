@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-_VERBS = ("up", "failover", "rejoin", "rebuild", "restart", "guard resume")
+_VERBS = ("up", "failover", "rejoin", "rebuild", "restart", "guard resume", "acknowledge")
 _OPTIONS = ("--to", "--accept-loss", "--prune", "--rolling", "--yes")
 _COMMAND = re.compile(rf"\bhaop ({'|'.join(_VERBS)})\b([^;:,()`]*)")
 _WEIGHT = {"error": 0, "warning": 1, "info": 2}
@@ -26,7 +26,7 @@ def commands(hint: str, nodes: Collection[str]) -> list[tuple[str, ...]]:
             if bare not in _OPTIONS and bare not in nodes:
                 break
             words.append(bare)
-        if verb != "guard resume" and "--yes" not in words:
+        if verb not in {"guard resume", "acknowledge"} and "--yes" not in words:
             words.append("--yes")
         if verb not in {"rejoin", "rebuild"} or set(nodes) & set(words):
             found.append(tuple(words))

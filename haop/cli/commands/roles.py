@@ -12,6 +12,7 @@ from haop.cli.options import (
     YesOption,
     confirm,
     confirm_in_person,
+    load_project,
     node_argument,
     open_cluster,
 )
@@ -28,6 +29,7 @@ def register(app: typer.Typer) -> None:
     app.command()(failover)
     app.command()(rejoin)
     app.command()(rebuild)
+    app.command()(acknowledge)
 
 
 def switchover(
@@ -249,6 +251,24 @@ def _confirm_failover(plan: "Promotion", question: str, *, assume: bool) -> None
         confirm_in_person(f"If {lost} runs, or ever starts with its data, two nodes accept writes. {question}")
     else:
         confirm(question, assume=assume)
+
+
+def acknowledge(ctx: typer.Context) -> None:
+    """Acknowledge a loss of commits.
+
+    haop status reports lost commits as the error commits-lost until you run this. It changes no data. haop events keeps
+    what was lost, and who acknowledged it.
+
+    \b
+    Examples:
+      haop acknowledge
+    """
+    from haop.project import losses
+
+    for line in [f"acknowledged the loss of {each}" for each in losses.acknowledge(load_project(ctx))] or [
+        "no loss to acknowledge"
+    ]:
+        typer.echo(line)
 
 
 def _next_steps(plan: "Promotion") -> list[str]:

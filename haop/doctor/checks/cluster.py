@@ -166,6 +166,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("tablespace", "every tablespace is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),
+    _check("commits-lost", "no loss of commits is open", "Clients were told that these writes were stored."),
     _check("not-examined", "haop status sees every part", "What is not examined may be broken."),
     _check("disk-unwritable", "no disk refuses writes", "A server on a read-only disk still answers.", _node_gaps),
     _check("disk-full", "every server can write to its disk", "A server with a full disk still answers.", _node_gaps),

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError
-from haop.project import SALVAGE, STATE, locks
+from haop.model.lsn import Lsn
+from haop.project import SALVAGE, STATE, locks, losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.state_file import sync_folder
@@ -101,7 +102,9 @@ def _collect_from(members: Members, node: str) -> list[tuple[Path, DiscardedWal]
         for name in names:
             target = home / f"{node}-{name}"
             if not target.exists():  # else the last attempt copied it, and was interrupted before the removal
-                collected.append((target, _describe(partial / name, node, name)))
+                collected.append((target, meta := _describe(partial / name, node, name)))
+                if meta.lost:
+                    losses.add(members.project, _loss(meta, target))
                 sync_folder(partial / name)
                 (partial / name).rename(target)
         if names:
@@ -111,6 +114,17 @@ def _collect_from(members: Members, node: str) -> list[tuple[Path, DiscardedWal]
         if partial.exists():
             shutil.rmtree(partial)
     return collected
+
+
+def _loss(meta: DiscardedWal, folder: Path) -> losses.Loss:
+    return losses.Loss(
+        node=meta.node,
+        timeline=meta.timeline,
+        begin=Lsn.parse(meta.from_lsn).position,
+        end=Lsn.parse(meta.to_lsn).position,
+        why=f"it was damaged when {meta.node} recovered from a crash",
+        kept=f"{STATE}/{SALVAGE}/{folder.name}",
+    )
 
 
 def _describe(folder: Path, node: str, name: str) -> DiscardedWal:

@@ -16,7 +16,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.project import guard_hold
+from haop.project import guard_hold, losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -44,6 +44,7 @@ class StreamingEngine(Members):
         pass
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
+        losses.reserve(self.project)
         return str(converge.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
 
     def stop(self, node: str) -> None:

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Self
 
 from haop.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
@@ -11,6 +12,7 @@ from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
@@ -18,6 +20,7 @@ from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, re
 from haop.model.text import size
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
+from haop.project import losses
 from haop.project.audit import record
 from haop.system.progress import Progress
 
@@ -34,6 +37,7 @@ class PromotionPolicy:
     archived: bool = False  # the archive has every acknowledged write, because commits waited for it
     last_primaries: frozenset[str] = frozenset()  # the last primary; two if the last promotion may have failed
     accept_loss: bool = False  # the operator's decision: promote even if acknowledged writes may be lost
+    flushed: tuple[str, int, Lsn] | None = None  # the primary, its timeline and its WAL, as the guard last saw them
 
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
@@ -201,6 +205,8 @@ class Failover:
             done = replace(done, confirmed=self._is_confirmed(status, done))
             if not done.complete:
                 self._record_loss(done)
+            if loss := self._known_loss(standby, done):
+                losses.add(self._members.project, loss)
             self._members.promote(standby, status, planned.node, self._note)
         except BaseException:
             self._clean_up(planned.node)
@@ -216,6 +222,26 @@ class Failover:
         if not self._members.sync or done.node in self._policy.unconfirmed or (done.salvaged and done.complete):
             return False
         return not _unreachable_standbys(self._members, status, None)
+
+    def _known_loss(self, standby: BoundedConnection, done: Promotion) -> losses.Loss | None:
+        """The acknowledged WAL that the standby is known to lack, unless the operator has accepted its loss."""
+        if self._policy.accept_loss or done.confirmed or (done.salvaged and done.complete):
+            return None
+        at = replication.standby_position(standby)
+        reached = max([at.received, *(each.reached for each in done.salvaged)])
+        lost = partial(losses.Loss, timeline=at.timeline, begin=reached.position)
+        why = f"{done.node} was promoted without them"
+        for each in done.salvaged:
+            if each.node and (each.end > reached if each.end else each.damaged):
+                kept = ARCHIVED if each.node == ARCHIVED else f"pg_wal of {each.node}, later in .haop/salvage/"
+                end = each.end.position if each.end else None
+                return lost(node=each.node, end=end, why=f"{why} ({each.trouble})", kept=kept)
+        if self._policy.flushed:
+            node, timeline, flushed = self._policy.flushed
+            if timeline == at.timeline and flushed > reached:
+                kept = f"pg_wal of {node}, later in .haop/salvage/"
+                return lost(node=node, end=flushed.position, why=f"{why}, and perhaps without later ones", kept=kept)
+        return None
 
     def _record_loss(self, done: Promotion) -> None:
         """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""

@@ -18,7 +18,7 @@ from haop.model.server import Role, Slot
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
-from haop.project import guard_hold, intent
+from haop.project import guard_hold, intent, losses
 from haop.system.progress import NO_PROGRESS
 
 
@@ -30,9 +30,10 @@ class StreamingGuardOperations:
         self._sync_standbys = SyncStandbys(members)
 
     def reserve(self) -> None:
-        """Reserve space for the record of unconfirmed standbys, and for the name of the last primary."""
+        """Reserve space for the record of unconfirmed standbys, of the last primary, and of losses."""
         unconfirmed_standbys.reserve(self._members.project)
         self._members.promotions.reserve()
+        losses.reserve(self._members.project)
 
     def forget(self) -> None:
         unconfirmed_standbys.forget(self._members.project)
@@ -58,9 +59,11 @@ class StreamingGuardOperations:
             role=role, rejoining=members.data.rejoining(node), upstream=upstream, needs_lost_wal=needs_lost_wal
         )
 
-    def fail_over(self, note: EventCallback, *, silent: frozenset[str], certain: bool) -> Promotion:
+    def fail_over(
+        self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
+    ) -> Promotion:
         """Like `haop failover`."""
-        members, policy = self._members, PromotionPolicy.of(self._members)
+        members, policy = self._members, replace(PromotionPolicy.of(self._members), flushed=flushed)
         if not certain:
             policy = replace(policy, unconfirmed=frozenset(node.name for node in members.spec.nodes))
 

@@ -1,0 +1,126 @@
+"""Losses of acknowledged commits that no operator has acknowledged yet: `.haop/losses/open.json`."""
+
+import fcntl
+import json
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+
+from haop.errors import HaopError
+from haop.model.finding import Finding, Severity
+from haop.model.lsn import Lsn
+from haop.model.text import size
+from haop.project import Project
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+
+_LOG = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """WAL that a primary had flushed, and that the cluster went on without."""
+
+    node: str
+    timeline: int
+    begin: int  # a WAL position
+    end: int | None  # None: unknown
+    why: str
+    kept: str | None = None  # where the WAL may still be
+    at: str = field(default_factory=lambda: f"{SYSTEM_CLOCK.now():%Y-%m-%d %H:%M:%S} UTC")  # when it was noticed
+
+    @property
+    def extent(self) -> str:
+        """A phrase that completes "Lost: "."""
+        if self.end is None:
+            return f"the commits in the WAL of {self.node} after {Lsn(self.begin)}"
+        span = f"{Lsn(self.begin)} to {Lsn(self.end)}"
+        return f"the commits in {size(self.end - self.begin)} of WAL of {self.node}, {span}"
+
+    def __str__(self) -> str:
+        kept = f"the WAL may still be in {self.kept}" if self.kept else "haop knows of no copy of that WAL"
+        return f"{self.extent} on timeline {self.timeline}, written before {self.at}: {self.why}; {kept}"
+
+    def overlaps(self, other: "Loss") -> bool:
+        is_same_wal = (self.node, self.timeline) == (other.node, other.timeline)
+        return is_same_wal and max(self.begin, other.begin) <= min(self.end or self.begin, other.end or other.begin)
+
+
+def read(project: Project) -> list[Loss]:
+    """The open losses, the oldest first.
+
+    Raises:
+        HaopError: the record is damaged.
+    """
+    try:
+        return [Loss(**each) for each in json.loads(_path(project).read_bytes())]
+    except FileNotFoundError:
+        return []
+    except (ValueError, TypeError) as error:
+        hint = "look for losses in haop events, then remove the file"
+        raise HaopError(f"{_path(project)} is damaged", hint=hint) from error
+
+
+def findings(project: Project) -> Iterator[Finding]:
+    """They name no node, so that they block no switchover."""
+    for loss in read(project):
+        yield Finding(
+            code="commits-lost",
+            severity=Severity.ERROR,
+            message=f"acknowledged writes are lost: {loss}",
+            hint="find out what your application must write again, then: haop acknowledge",
+        )
+
+
+def add(project: Project, loss: Loss) -> None:
+    """Store a loss, once if it is noticed twice. An error is only logged: it must not prevent a promotion."""
+    try:
+        with _locked(project):
+            known = read(project)
+            for same in [each for each in known if each.overlaps(loss)]:
+                known.remove(same)
+                begin, end = min(same.begin, loss.begin), max(same.end or 0, loss.end or 0) or None
+                loss = replace(loss, begin=begin, end=end, at=same.at, kept=loss.kept or same.kept)
+            state_file.write(_path(project), json.dumps([asdict(each) for each in (*known, loss)]))
+    except (HaopError, OSError) as error:
+        _LOG.warning("cannot store the loss of %s: %s", loss, error)
+
+
+def acknowledge(project: Project) -> list[Loss]:
+    """Record each open loss in the audit trail, then forget it. Returns them."""
+    with _locked(project):
+        known = read(project)
+        for loss in known:
+            project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"lost: {loss}")
+        forget(project)
+    return known
+
+
+def forget(project: Project) -> None:
+    _path(project).unlink(missing_ok=True)
+
+
+def reserve(project: Project) -> None:
+    """Reserve disk space for the record, if there is any: the disk may be full when it is needed."""
+    with suppress(OSError), _locked(project):
+        state_file.reserve(_path(project))
+
+
+@contextmanager
+def _locked(project: Project) -> Iterator[None]:
+    """The guard adds losses even while a command runs. A lock on the folder needs no disk space."""
+    folder = _path(project).parent
+    folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _path(project: Project) -> Path:
+    return project.state / "losses" / "open.json"
