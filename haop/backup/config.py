@@ -10,13 +10,13 @@ from haop.errors import BadConfiguration
 from haop.model import authentication
 from haop.model.config.sections import IMAGE
 from haop.model.config.sidecar import Sidecar, SidecarContext
-from haop.model.config.table import SpecError, Table, minutes_or_months
+from haop.model.config.table import SpecError, Table
 from haop.model.service import Service, Volume
 from haop.model.settings import ARCHIVE
+from haop.model.values import minutes_or_months
 
 _FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
-_TIME = re.compile(r"([01]\d|2[0-3]):[0-5]\d")
 _SECRETS = "/dev/shm/haop"  # noqa: S108 - the container's own memory; its script makes the folder
 _DAY = 24 * 3600.0
 # To change the owner of the repository's folder, and to switch to the servers' user.
@@ -31,7 +31,7 @@ _HOST_KEY = re.compile(r"(?:\S+ )?((?:ssh-ed25519|ssh-rsa|ecdsa-sha2-nistp\d+) A
 _EXPECTED = "s3://BUCKET, s3://BUCKET/PREFIX or sftp://USER@HOST:PORT/FOLDER"
 _URL = re.compile(r"https?://[^\s\"'$]+")
 _REGION = re.compile(r"[a-z0-9-]+")
-_LIMIT = re.compile(r"\d+(\.\d+)?[kMG]")
+_RCLONE_SIZE = re.compile(r"\d+(\.\d+)?[kMG]")
 _IMAGE = "rclone/rclone:1"
 # The repository belongs to the servers' user.
 _OFFSITE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER")
@@ -67,9 +67,9 @@ class Archive(Sidecar):
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
         made = cls(
-            repository=table.matching("repository", _FOLDER, "the absolute path of a folder") or "",
+            repository=table.folder("repository", _FOLDER, "the absolute path of a folder", on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
-            times=table.texts("times") if "times" in table.values else ("03:00",),
+            times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
@@ -83,8 +83,6 @@ class Archive(Sidecar):
             raise SpecError(
                 table.key("repository"), "missing; expected the absolute path of a folder, best on another disk"
             )
-        if wrong := next((time for time in made.times if not _TIME.fullmatch(time)), None):
-            raise SpecError(table.key("times"), f"expected times of the day in UTC, such as 03:00, not {wrong!r}")
         return made
 
     @property
@@ -171,7 +169,7 @@ class Offsite(Sidecar):
             host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
             endpoint=table.matching("endpoint", _URL, "the URL of the store") or "",
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
-            limit=table.matching("limit", _LIMIT, "bytes per second, such as 5M") or "0",
+            limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
             image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
         table.close()

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from haop import __version__
-from haop.cli import habits, json_output, terminal
+from haop.cli import habits, json_output, terminal, values
 from haop.cli.commands import (
     adopt,
     backup,
@@ -63,6 +63,10 @@ class HabitGroup(Group):
 
 class RootGroup(HabitGroup):
     """The command `haop` itself: every error of parsing or running passes through here."""
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        values.read_leniently(self)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         json_output.begin(args)

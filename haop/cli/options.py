@@ -219,6 +219,14 @@ def repair(cluster: "Cluster") -> str:
     return name
 
 
+def warn_of_variables(project: "Project") -> None:
+    """Warn of `${NAME}` in `.env`, before a command makes that text a password or sends a message to it."""
+    from haop.cli.output.console import warn
+
+    for finding in project.unexpanded_variables():
+        warn(finding.message, finding.hint)
+
+
 def warn_if_interrupted(cluster: "Cluster") -> None:
     """Warn of an unrepaired interruption, with -q too: the operator must not leave a broken cluster unknowingly."""
     from haop.project import intent

@@ -45,6 +45,7 @@ class ProjectFacts:
     stack: StackFacts | Gap
     git: GitFacts | Gap
     refusal: tuple[str, str] | Gap | None  # why `haop up` would refuse, and the hint
+    variables: tuple[Finding, ...] = ()  # values of `.env` that look like a variable
     salvage_bytes: int = 0
     log_bytes: Mapping[str, int] = field(default_factory=dict)  # of each local node, the size of its current log file
 

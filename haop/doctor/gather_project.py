@@ -43,6 +43,7 @@ def examine(
         stack=cluster if isinstance(cluster, Gap) else _stack(cluster),
         git=_git(project),
         refusal=refusal,
+        variables=project.unexpanded_variables(),
         salvage_bytes=salvage.size(project),
         log_bytes=dict(_as_server_user(project, lambda: _logs(project))),
     )

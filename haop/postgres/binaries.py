@@ -47,7 +47,7 @@ def installations(bindir: str | None = None, run_as: RunAs | None = None) -> Ite
         Refused: the configured folder does not have all programs.
     """
     if named := bindir or os.environ.get("HAOP_PG_BINDIR"):
-        if not (found := _inspect(Path(named), run_as=run_as)):
+        if not (found := _inspect(Path(os.path.expanduser(named)), run_as=run_as)):  # noqa: PTH111 - never raises
             source = "local.bindir in haop.toml" if bindir else "HAOP_PG_BINDIR"
             hint = f"correct {source}; required: {', '.join(PROGRAMS)}"
             raise Refused(f"{named} does not have all of PostgreSQL's programs", hint=hint)

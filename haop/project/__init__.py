@@ -5,6 +5,7 @@ Begin here, with `load` and `Project`. The other modules manage the files in `.h
 
 import getpass
 import os
+import re
 import shlex
 import stat
 import tomllib
@@ -21,6 +22,7 @@ from haop.features import sidecar_kinds
 from haop.model.authentication import derived_password
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, nearest
+from haop.model.finding import Finding, Severity
 from haop.project import event_log
 from haop.system import privileges
 
@@ -29,6 +31,8 @@ SALVAGE = "salvage"  # in STATE: WAL that a rewind or a rebuild discarded
 _GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
+_VARIABLE = re.compile(r"\$\{\w+[^}]*\}|^\$[A-Z_][A-Z0-9_]*$")
+_SINGLE_QUOTED = re.compile(r"[^=]*=\s*'")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,6 +158,29 @@ class Project:
         unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
         more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
         return Secrets.from_environment(values, path, unused, more)
+
+    def unexpanded_variables(self) -> tuple[Finding, ...]:
+        """A warning for each value of `.env` that looks like a variable; single quotes say that it is none.
+
+        It may be a password, so it is neither expanded nor refused nor printed.
+        """
+        from dotenv.parser import parse_stream  # noqa: PLC0415 - as in `secrets`
+
+        try:
+            with (self.root / ENV).open(encoding="utf-8-sig") as file:
+                lines = {line.key: line for line in parse_stream(file)}
+        except (OSError, UnicodeDecodeError):  # `secrets` reports it
+            return ()
+        return tuple(
+            Finding(
+                code="env-variable",
+                severity=Severity.WARNING,
+                message=f"{key} in {ENV} seems to name a variable; haop does not expand it, and uses the text as it is",
+                hint="write the value itself; if that text is the value, put it between single quotes",
+            )
+            for key, line in lines.items()
+            if _VARIABLE.search(line.value or "") and not _SINGLE_QUOTED.match(line.original.string)
+        )
 
     def record(
         self,
@@ -284,7 +311,9 @@ def load(start: Path) -> Project:
     try:
         document = tomllib.loads(path.read_text(encoding="utf-8-sig"))
     except tomllib.TOMLDecodeError as error:
-        raise BadConfiguration(f"{path} is not valid TOML: {error}") from error
+        hint = 'all values but numbers, true and false need quotes, as in keep = "30 days"'
+        is_value = str(error).startswith(("Invalid value", "Expected newline", "Unclosed array"))
+        raise BadConfiguration(f"{path} is not valid TOML: {error}", hint=hint if is_value else None) from error
     except (OSError, UnicodeDecodeError) as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
     try:

@@ -1,5 +1,6 @@
 """The tables `[web]` and `[redis]` of `haop.toml`, and the services that they become."""
 
+import posixpath
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -43,7 +44,7 @@ class Web(Sidecar):
     name: ClassVar[str] = "web"
 
     image: str | None = None
-    build: str | None = None  # a folder, relative to the project's
+    build: str | None = None  # a folder, absolute or relative to the project's
     port: int = 8000
     listens_on: int = 8000
     command: tuple[str, ...] = ()
@@ -58,7 +59,7 @@ class Web(Sidecar):
         environment = table.table("environment", required=False)
         port = table.integer("port", at_least=1, at_most=65535, default=8000)
         image = table.matching("image", IMAGE, "the name of an image such as postgres:17")
-        build = table.matching("build", FOLDER, "a folder relative to that of haop.toml")
+        build = table.folder("build", FOLDER, "a folder relative to that of haop.toml")
         known = _DEMO if not (image or build) else {}
         made = cls(
             image=image,
@@ -115,7 +116,7 @@ class Web(Sidecar):
             path = variable.lower()
             environment[f"{variable}_FILE"] = f"{_RUN}/{path}"
             files[PurePosixPath(path)] = f"{scheme}://{user}:{quote(password, safe='')}@{rest}"
-        build = f"../{self.build}" if self.build else "./web"
+        build = posixpath.join("..", self.build) if self.build else "./web"
         return Service(
             name=self.name,
             image=self.image,

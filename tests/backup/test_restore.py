@@ -37,7 +37,7 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     for arguments, code, message in (
         (("restore",), 2, "restore to which moment?"),
         (("restore", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
-        (("restore", "--to-time", "yesterday"), 2, "cannot read 'yesterday'"),
+        (("restore", "--to-time", "some day"), 2, "--to-time: expected a moment"),
         (("restore", "--to-time", "2001-01-01"), 2, "possible: 20"),
         (("restore", "--latest"), 2, "not a terminal"),
         (("restore", "--to-time", ""), 2, "restore to which moment?"),

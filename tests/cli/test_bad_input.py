@@ -139,11 +139,11 @@ def test_toml_syntax_error_names_file_and_line(refused: Refusals, shop: Path) ->
         ("^postgres = .*", "", ("cluster.postgres: missing", "one of 15, 16, 17, 18")),
         ("^name = .*", "", ("cluster.name: missing",)),
         (r"^\[database\]\nname = .*\nowner.*", "", ("database: missing", "expected a table")),
-        ("^postgres = .*", 'postgres = "18"', ("cluster.postgres: expected 15, 16, 17 or 18, not '18'",)),
+        ("^postgres = .*", 'postgres = "new"', ("cluster.postgres: expected 15, 16, 17 or 18, not 'new'",)),
         ("^postgres = .*", "postgres = 14", ("cluster.postgres: expected 15, 16, 17 or 18, not 14",)),
         ("^durability = .*", 'durability = "often"', ("cluster.durability: expected async or sync, not 'often'",)),
         ("^runtime = .*", 'runtime = "moon"', ("cluster.runtime: expected", "not 'moon'")),
-        ("^port = .*", 'port = "5432"', ("nodes[0].port: expected a whole number from 1 to 65535, not '5432'",)),
+        ("^port = .*", 'port = "any"', ("nodes[0].port: expected a whole number from 1 to 65535, not 'any'",)),
         ("^port = .*", "port = 70000", ("nodes[0].port: expected", "not 70000")),
         ('^name = "db1"', 'name = "Db 1"', ("nodes[0].name: expected a name", "not 'Db 1'")),
         ("^owner = .*", 'owner = "public"', ("database.owner", "choose another")),
@@ -180,24 +180,24 @@ def test_invalid_config_key_is_refused(
     [
         (r"^\[compose\].*", '[compose]\nimage = "two words"', "compose.image: expected the name of an image such as"),
         (r"^\[compose\].*", '[compose]\nimage = ""', "compose.image: expected a non-empty string, not ''"),
-        (r"^\[compose\].*", '[compose]\nmemory = "much"', "compose.memory: expected a size such as 512m or 2g, not"),
-        (r"^\[compose\].*", "[compose]\nmemory = 512", "compose.memory: expected a non-empty string, not 512"),
-        (r"^\[compose\].*", '[compose]\nshm_size = "-1m"', "compose.shm_size: expected a size such as 512m or 2g"),
+        (r"^\[compose\].*", '[compose]\nmemory = "much"', "compose.memory: expected a size such as 512kB, 10MB or"),
+        (r"^\[compose\].*", "[compose]\nmemory = 512", "compose.memory: expected a size such as"),
+        (r"^\[compose\].*", '[compose]\nshm_size = "-1m"', "compose.shm_size: expected a size such as"),
         (r"^\[compose\].*", "[compose]\ncpus = 0", "compose.cpus: expected a number greater than 0, not 0"),
-        (r"^\[compose\].*", '[compose]\ncpus = "2"', "compose.cpus: expected a number greater than 0, not '2'"),
+        (r"^\[compose\].*", '[compose]\ncpus = "x"', "compose.cpus: expected a number greater than 0, not 'x'"),
         (r"^\[compose\].*", "[compose]\ninit_scripts = 1", "compose.init_scripts: expected a non-empty string"),
         (r"^\[compose\].*", "[compose]\nmemroy = 1", "compose.memroy: unknown key; did you mean 'memory'?"),
         (r"^\[compose\].*", "[compos]", "compos: unknown key; did you mean 'compose'?"),
         (r"^\[redis\].*", "[[redis]]", "redis: expected a table"),
         (r"^\[guard\].*", "[guard]\nsalvages = true", "guard.salvages: unknown key; did you mean 'salvage'?"),
         ("^enabled = .*# `haop up`.*", "enabled = 1", "guard.enabled: expected true or false, not 1"),
-        ("^enabled = .*# default.*", 'enabled = "yes"', "redis.enabled: expected true or false, not 'yes'"),
+        ("^enabled = .*# default.*", 'enabled = "may"', "redis.enabled: expected true or false, not 'may'"),
         ("^enabled = .*# default.*", "enabeld = true", "redis.enabeld: unknown key; did you mean 'enabled'?"),
         ("^image = .*", 'image = "Redis"', "redis.image: expected the name of an image such as"),
         (r"^port = \d+ +# published.*", "port = 0", "redis.port: expected a whole number from 1 to 65535, not 0"),
         (r"^# \[web\].*", '[web]\nimage = "a"\nbuild = "."', "web.image: expected image or build, not both"),
         (r"^# \[web\].*", '[web]\nimage = "a b"', "web.image: expected the name of an image such as"),
-        (r"^# \[web\].*", '[web]\nimage = "a"\nport = "80"', "web.port: expected a whole number from 1 to 65535"),
+        (r"^# \[web\].*", '[web]\nimage = "a"\nport = "8o"', "web.port: expected a whole number from 1 to 65535"),
         (r"^# \[web\].*", '[web]\nimage = "a"\nlistens_on = 70000', "web.listens_on: expected a whole number from 1"),
         (r"^# \[web\].*", '[web]\nimage = "a"\ncommand = "run it"', "web.command: expected a list of strings such as"),
         (r"^# \[web\].*", '[web]\nimage = "a"\nsecrets = "none"', "web.secrets: expected files or env, not 'none'"),
@@ -466,7 +466,7 @@ def test_unknown_node_is_refused(refused: Refusals, shop: Path, command: tuple[s
 
 @pytest.mark.quick
 def test_invalid_since_duration_is_refused(refused: Refusals, shop: Path) -> None:
-    refused("-C", "shop", "logs", "--since", "yesterday", says=("--since", "10min", "'yesterday'"))
+    refused("-C", "shop", "logs", "--since", "long ago?", says=("--since", "10 minutes ago", "'long ago?'"))
 
 
 @pytest.mark.quick
@@ -666,4 +666,4 @@ def test_read_only_disk_is_refused(refused: Refusals, disk: Callable[[str], Path
 @pytest.mark.quick
 @pytest.mark.parametrize("time", ["99999999999h", "soon"])
 def test_invalid_guard_pause_duration_is_refused(refused: Refusals, shop: Path, time: str) -> None:
-    refused("-C", "shop", "guard", "pause", "--for", time, says=(f"--for {time}",))
+    refused("-C", "shop", "guard", "pause", "--for", time, says=("--for", time))

@@ -278,6 +278,13 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("env-unusable", both(project(env_mode=None), lambda f: replace(f, secrets=Gap("x"))), E, None, ".env is missing"),
     ("env-unusable", lambda f: replace(f, secrets=Gap("MONITOR_PASSWORD is empty")), E, None, "MONITOR_PASSWORD"),
     ("env-readable", project(env_mode=0o640), E, None, "mode 640"),
+    (
+        "env-variable",
+        project(variables=(Finding(code="env-variable", severity=W, message="NOTIFY_URLS in .env", hint="write it"),)),
+        W,
+        None,
+        "NOTIFY_URLS in .env",
+    ),
     ("secrets-readable", project(exposed=((".haop/tls/ca.key", 0o644),)), E, None, ".haop/tls/ca.key"),
     ("folder-writable", project(writable=(("haop.toml", 0o666),)), W, None, "haop.toml is writable by other users"),
     (

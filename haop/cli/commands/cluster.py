@@ -86,6 +86,7 @@ def up(
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     if cluster.project.repository and not any(event.action == "up" for event in cluster.project.events()):
         warn_about_git_clean(cluster.project)
+    options.warn_of_variables(cluster.project)
     if not yes:
         options.confirm_repair(cluster)
     if remark := cluster.runtime.remark:

@@ -125,9 +125,9 @@ def pause(
     Examples:
       haop guard pause --for 30m --why "kernel update"
     """
+    from haop.cli import values
     from haop.cli.output.console import OUT
     from haop.errors import Refused
-    from haop.model.config.table import parse_duration
     from haop.project import guard_hold
 
     cluster = open_cluster(ctx)
@@ -138,13 +138,11 @@ def pause(
         cluster.engine.pause(on=True)
         OUT.print("Patroni is paused: no automatic failover until haop guard resume")
         return
+    seconds = values.duration("--for", duration) if duration else None
     try:
-        seconds = parse_duration(duration) if duration else None
         paused = guard_hold.pause(project, seconds, why)
     except OverflowError as error:
         raise Refused(f"--for {duration} is too long", hint="omit --for to pause until haop guard resume") from error
-    except ValueError as error:
-        raise Refused(f"--for {duration}: {error}", hint="for example 90s, 30m or 2h") from error
     OUT.print(f"paused {paused.summary}", soft_wrap=True)
 
 

@@ -5,14 +5,19 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from haop.cli import values
 from haop.cli.options import JsonOption, load_project, node_argument, node_option, open_cluster
 from haop.errors import Refused
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-SinceOption = Annotated[str | None, typer.Option(metavar="10m", help="Only entries of the last 30s, 10m, 2h.")]
-UntilOption = Annotated[str | None, typer.Option(metavar="5m", help="Only entries up to then; written as for --since.")]
+SinceOption = Annotated[
+    str | None, typer.Option(metavar="TIME", help='Only entries since then: 10m, 1h30m, 14:00, "yesterday 14:00".')
+]
+UntilOption = Annotated[
+    str | None, typer.Option(metavar="TIME", help="Only entries up to then; written as for --since.")
+]
 
 
 def register(app: typer.Typer) -> None:
@@ -136,18 +141,7 @@ def _count(tail: str) -> int | None:
 
 
 def _moment(option: str, text: str | None) -> "datetime | None":
-    from datetime import UTC, datetime, timedelta
-
-    from haop.model.config.table import parse_duration
-
-    if not text:
-        return None
-    try:
-        return datetime.now(UTC) - timedelta(seconds=parse_duration(f"{text}in" if text.endswith("m") else text))
-    except OverflowError as error:
-        raise Refused(f"{option}: {text} is too long", hint=f"omit {option} to show everything") from error
-    except ValueError as error:
-        raise Refused(f"{option}: {error}") from error
+    return values.moment(option, text, ages=True) if text else None
 
 
 def _colours(nodes: list[str]) -> dict[str, str]:

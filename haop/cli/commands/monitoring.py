@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from haop.cli.options import load_project, open_cluster
+from haop.cli.options import load_project, open_cluster, warn_of_variables
 
 notify_app = typer.Typer(
     no_args_is_help=True,
@@ -81,6 +81,7 @@ def test(ctx: typer.Context) -> None:
         "This address works: it gets a message after a failover, and when there is a problem.",
         NotifyType.SUCCESS,
     )
+    warn_of_variables(project)
     urls = notifications.addresses(project.secrets().values)
     if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
         hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"

@@ -1,12 +1,12 @@
 """The recovery target options, and the printed result, of `restore`, `up --from-backup` and `copy`."""
 
 import sys
-from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli import values
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -17,12 +17,11 @@ if TYPE_CHECKING:
     from haop.backup.recovery import Recovery
     from haop.backup.repository import Line
 
+_TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
 _NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
 _ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
 _LINE_HELP = "If several clusters have written to the backups: which one to restore."
-TimeOption = Annotated[
-    str | None, typer.Option("--to-time", metavar="TIME", help="As 2026-01-31 12:00:00, in this machine's time zone.")
-]
+TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
 AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS_HELP)]
@@ -45,11 +44,10 @@ def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest:
         several = " Several were given." if len(given) + latest > 1 else ""
         raise Refused(f"restore to which moment?{several}", hint=hint)
     try:
-        return Target(_parse_time(time) if time else None, Lsn.parse(lsn) if lsn else None, name)
+        position = Lsn.parse(lsn) if lsn else None
     except (ValueError, OverflowError) as error:
-        times = '--to-time "2026-01-31 12:00:00"; a zone is UTC or an offset, as in "2026-01-31 12:00:00+01:00"'
-        hint = times if time else "--to-lsn 0/3000148"
-        raise Refused(f"cannot read {time or lsn!r}", hint=hint) from error
+        raise Refused(f"cannot read {lsn!r}", hint="--to-lsn 0/3000148") from error
+    return Target(values.moment("--to-time", time) if time else None, position, name)
 
 
 def request(
@@ -77,18 +75,6 @@ def print_result(recovery: "Recovery", *, as_json: bool = False, shown: "Sequenc
             warn(remark, None)
     choice = recovery.choice
     (ERR if as_json else OUT).print(f"restored {choice.summary}, from backup {choice.backup.id}", soft_wrap=True)
-
-
-def _parse_time(text: str) -> datetime:
-    """Parse a time in ISO format or as haop prints it; the default time zone is this machine's.
-
-    Raises:
-        ValueError: the text is not a time.
-    """
-    rest, _, zone = text.strip().rpartition(" ")
-    if zone in {"UTC", "GMT", "Z"}:
-        return datetime.fromisoformat(f"{rest}+00:00")
-    return datetime.fromisoformat(text.strip()).astimezone()
 
 
 def _confirm(warning: str, *, yes: bool) -> bool:

@@ -89,18 +89,13 @@ def remove(
 
 
 def _older(kept: "tuple[DiscardedWal, ...]", text: str) -> "tuple[DiscardedWal, ...]":
-    from datetime import UTC, datetime, timedelta
-
+    from haop.cli import values
     from haop.cli.output.console import warn
-    from haop.errors import Refused
-    from haop.model.config.table import minutes_or_months, parse_duration
+    from haop.model.values import minutes_or_months
 
     if count := minutes_or_months(text):
         warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
-    try:
-        before = datetime.now(UTC) - timedelta(seconds=parse_duration(text))
-    except (ValueError, OverflowError) as error:
-        raise Refused(f"--older: expected an age such as 12h, 90d or 6mo, not {text!r}") from error
+    before = values.moment("--older", text, ages=True)
     return tuple(wal for wal in kept if wal.kept_at < before)
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster
+from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster, warn_of_variables
 
 if TYPE_CHECKING:
     from haop.operations.init import InitResult
@@ -133,6 +133,7 @@ def render(
     from haop.operations.render import compare, refresh, summary
 
     cluster = open_cluster(ctx, changing=None if check else "render")
+    warn_of_variables(cluster.project)
     changes = compare(cluster.project, cluster.stack()) if check else refresh(cluster)
     if as_json:
         print_json({"schema": "haop.render/1", "stale": changes.stale and check, "changed": dict(changes.diffs)})

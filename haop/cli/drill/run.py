@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from haop.cli import options as cli_options
+from haop.cli import values
 from haop.cli.options import JsonOption, YesOption, confirm_name, open_cluster
 from haop.errors import HaopError, Refused
 from haop.system import state_file
@@ -84,13 +85,9 @@ class RunOptions:
             Refused: the SQL file or the duration cannot be used.
         """
         from haop.drills.workload import AuditDetails, DrillOptions, Load
-        from haop.model.config.table import parse_duration
         from haop.project import actor
 
-        try:
-            max_outage_seconds = parse_duration(self.max_outage)
-        except ValueError as error:
-            raise Refused(f"--max-outage: {error}") from error
+        max_outage_seconds = values.duration("--max-outage", self.max_outage)
         if max_outage_seconds < 1:
             raise Refused("--max-outage: expected at least 1s: a busy machine alone can take so long")
         script = _read_script(self.sql) if self.sql else ""

@@ -47,6 +47,16 @@ def env_readable(facts: Facts) -> Results:
         yield error(f".env is readable by other users (mode {mode:o})", hint="chmod 600 .env")
 
 
+@_check(
+    "env-variable",
+    "no value of .env names a variable",
+    why="Docker Compose and shells expand ${NAME}. haop does not: the name itself would be the password.",
+)
+def env_variable(facts: Facts) -> Results:
+    """A value that other programs would expand."""
+    yield from map(symptom, facts.project.variables)
+
+
 @_check("secrets-readable", "only the owner can read the secrets in .haop", why=_PLAIN_TEXT)
 def secrets_readable(facts: Facts) -> Results:
     """Keys and passwords in `.haop` that other users can read."""
@@ -248,6 +258,7 @@ def unsafe_parameters(spec: ClusterSpec) -> Iterator[Symptom]:
 PROJECT: tuple[Check[Facts], ...] = (
     env_unusable,
     env_readable,
+    env_variable,
     secrets_readable,
     password_committed,
     env_tracked,

@@ -3,6 +3,7 @@
 Also the service definition of a node, the reading of its log, and its clean shutdown.
 """
 
+import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -307,7 +308,9 @@ def service(
         port=node.port,
         listens_on=_PORT,
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
-        folders={f"../{scripts}": "/docker-entrypoint-initdb.d"} if (scripts := spec.compose.init_scripts) else {},
+        folders={posixpath.join("..", scripts): "/docker-entrypoint-initdb.d"}
+        if (scripts := spec.compose.init_scripts)
+        else {},
         capabilities=_CAPABILITIES,
         health=HealthCheck(script="health.sh", start_period="1h"),  # a large database takes long to clone
         stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint

@@ -1,15 +1,17 @@
 """The small tables of `haop.toml`: `[compose]`, `[guard]`, `[notify]`, `[compatibility]`, `[postgres.parameters]`."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Self
 
 from haop.model.config.table import SpecError, Table
+from haop.model.values import parse_duration, parse_size
 
-_SIZE = re.compile(r"\d+[kmg]b?")
-FOLDER = re.compile(r"[^/~].*")
+_DOCKER_SIZE = re.compile(r"\d+[kmg]b?")
+FOLDER = re.compile(r"[^~].*")
 IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 
 _STOPPED_SECONDS = 0.5
@@ -39,6 +41,12 @@ OWN_PARAMETERS = frozenset({
 })  # fmt: skip
 
 _PARAMETER = re.compile(r"[a-zA-Z_][a-zA-Z0-9_.]*")
+# PostgreSQL's own settings with a unit. Those of applications, which have a dot, may be any text.
+_SIZE_PARAMETER = re.compile(r"\w+_(mem|memory|buffers|size|limit|flush_after|threshold|temp_files|stack_depth)")
+_TIME_PARAMETER = re.compile(
+    r"\w+_(timeout|delay|interval|naptime|warning|idle|keep_time)|(auto_explain\.)?log_\w*min_duration\w*"
+)
+_POSTGRES_AMOUNT = re.compile(r"\s*[\d.]+\s*(B|kB|MB|GB|TB|us|ms|s|min|h|d)\s*")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,16 +57,16 @@ class ComposeSpec:
     memory: str | None = None  # the limit; None: the machine's
     cpus: float | None = None
     shm_size: str = "256m"
-    init_scripts: str | None = None  # a folder, relative to the project's
+    init_scripts: str | None = None  # a folder, absolute or relative to the project's
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
         spec = cls(
             image=table.matching("image", IMAGE, "the name of an image such as postgres:17"),
-            memory=table.matching("memory", _SIZE, "a size such as 512m or 2g"),
+            memory=table.size_text("memory", _DOCKER_SIZE),
             cpus=table.number("cpus"),
-            shm_size=table.matching("shm_size", _SIZE, "a size such as 512m or 2g") or "256m",
-            init_scripts=table.matching("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
+            shm_size=table.size_text("shm_size", _DOCKER_SIZE) or "256m",
+            init_scripts=table.folder("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
         )
         table.close()
         return spec
@@ -149,17 +157,46 @@ def parameters_from(table: Table) -> dict[str, str]:
     Raises:
         SpecError: a name or a value cannot be used.
     """
-    parameters = {}
-    for key, value in table.values.items():
+    parameters, seen = {}, set()
+    for key, value in _flattened(table.values):
+        if key in seen:
+            raise SpecError(table.key(key), "is set twice, with and without quotes; remove one")
+        seen.add(key)
         if not _PARAMETER.fullmatch(key):
             raise SpecError(table.key(key), "expected the name of a PostgreSQL setting")
         if key.lower() in OWN_PARAMETERS:
             raise SpecError(table.key(key), "haop sets this itself; remove it")
         if not isinstance(value, bool | int | float | str) or (isinstance(value, str) and "\n" in value):
             raise SpecError(table.key(key), "expected a single-line string, a number, true or false")
-        parameters[key.lower()] = ("on" if value else "off") if isinstance(value, bool) else str(value)
+        text = ("on" if value else "off") if isinstance(value, bool) else str(value)
+        parameters[key.lower()] = _in_postgres_units(key.lower(), text)
     table.values = {}
     return parameters
+
+
+def _flattened(values: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """The keys with their dots: TOML reads an unquoted `pg_stat_statements.track` as a key of a subtable."""
+    for key, value in values.items():
+        if isinstance(value, dict):
+            yield from _flattened(value, f"{prefix}{key}.")
+        else:
+            yield f"{prefix}{key}", value
+
+
+def _in_postgres_units(name: str, value: str) -> str:
+    """A size or a duration that PostgreSQL would refuse, in its units. PostgreSQL judges all other values.
+
+    >>> _in_postgres_units("work_mem", "10mb"), _in_postgres_units("lock_timeout", "2 minutes")
+    ('10240kB', '120000ms')
+    """
+    if not _POSTGRES_AMOUNT.fullmatch(value):
+        with suppress(ValueError, OverflowError):
+            if _SIZE_PARAMETER.fullmatch(name):
+                size = parse_size(value)
+                return f"{size}B" if size % 1024 else f"{size // 1024}kB"
+            if _TIME_PARAMETER.fullmatch(name):
+                return f"{parse_duration(value) * 1000:.15g}ms"
+    return value
 
 
 def max_connections(parameters: Mapping[str, str]) -> int:

@@ -33,7 +33,8 @@ RUNTIMES = ("compose", "local", "hosts")
 ENVIRONMENTS = ("test", "production")
 
 _IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # tables, by runtime
-_WORD = re.compile(r"[a-z]+")
+_WORD = re.compile(r"[A-Za-z]+")
+_ANY_FOLDER = re.compile(r".+", re.DOTALL)
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
 # Of the database and its owner. They are quoted in scripts and SQL, and unescaped in URLs.
 SQL_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
@@ -85,7 +86,7 @@ class LocalSpec:
     def from_table(cls, table: Table) -> Self:
         parsed = cls(
             user=table.text("user", None),
-            bindir=table.text("bindir", None),
+            bindir=table.folder("bindir", _ANY_FOLDER, "a folder"),
             log_bytes=table.size("log_size", 10 * 2**20, at_least=2**16),
             log_files=table.integer("log_files", at_least=2, at_most=1000, default=5),
         )
@@ -194,7 +195,8 @@ class ClusterSpec:
         cluster, database = top.table("cluster"), top.table("database")
         postgres, drills = top.table("postgres", required=False), top.table("drills", required=False)
         runtime = cluster.choice("runtime", RUNTIMES, "local")
-        engine = cluster.matching("engine", _WORD, "the name of an engine") or "streaming"
+        top.over_hosts = runtime == HOSTS.runtime
+        engine = (cluster.matching("engine", _WORD, "the name of an engine") or "streaming").lower()
         _check_engine(engine, runtime)
         hosts_spec = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
@@ -251,7 +253,7 @@ def _nodes(top: Table, hosts_spec: HostsSpec) -> tuple[NodeSpec, ...]:
         node = NodeSpec(
             table.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
             table.integer("port", at_least=1, at_most=65535),
-            table.matching("volume", _VOLUME, "the name of a volume, or an absolute path"),
+            table.folder("volume", _VOLUME, "the name of a volume, or an absolute path"),
             table.choice("host", hosts, hosts[0] if len(hosts) == 1 else None) if hosts else None,
         )
         if (duplicate := next((i for i, n in enumerate(nodes) if n.name == node.name), None)) is not None:

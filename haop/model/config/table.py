@@ -1,15 +1,17 @@
 """Tables of `haop.toml` with precise errors: each invalid value is reported with its key."""
 
 import difflib
+import os
 import re
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, TypeVar
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|min|mo|m|h|d)")
-_SIZE = re.compile(r"(\d{1,9})(kB|MB|GB)")
-_SIZES = {"kB": 2**10, "MB": 2**20, "GB": 2**30}
-# A month has 31 days, so that a retention in months never expires early.
-_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "mo": 31 * 86400.0}
+from haop.model.values import parse_duration, parse_size, parse_time_of_day
+
+T = TypeVar("T")
+
+_QUOTED_NUMBER = re.compile(r"-?[0-9]{1,30}(\.[0-9]+)?")
+_FLAGS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 
 
 class SpecError(ValueError):
@@ -19,45 +21,6 @@ class SpecError(ValueError):
         super().__init__(f"{key}: {problem}")
         self.key = key
         self.problem = problem
-
-
-def parse_duration(text: str) -> float:
-    """Parse a duration such as `500ms`, `5s`, `10min`, `2h`, `30d` or `6mo` to seconds.
-
-    Raises:
-        ValueError: the text is not a duration.
-
-    >>> parse_duration("250ms")
-    0.25
-    """
-    if not (match := _DURATION.fullmatch(text)):
-        raise ValueError(f"expected a duration such as 500ms, 5s, 10min, 2h, 30d or 6mo, not {text!r}")
-    return float(match[1]) * _UNITS[match[2]]
-
-
-def minutes_or_months(text: str) -> str | None:
-    """The number of a duration with the unit `m`; None for any other text.
-
-    That unit is minutes, but for the age at which data is deleted, users often mean months.
-
-    >>> minutes_or_months("6m"), minutes_or_months("6min"), minutes_or_months("6mo")
-    ('6', None, None)
-    """
-    return match[1] if (match := _DURATION.fullmatch(text)) and match[2] == "m" else None
-
-
-def parse_size(text: str) -> int:
-    """Parse a size such as `512kB`, `10MB` or `1GB` to bytes, with PostgreSQL's units of 1024.
-
-    Raises:
-        ValueError: the text is not a size.
-
-    >>> parse_size("10MB")
-    10485760
-    """
-    if not (match := _SIZE.fullmatch(text)):
-        raise ValueError(f"expected a size such as 512kB, 10MB or 1GB, not {text!r}")
-    return int(match[1]) * _SIZES[match[2]]
 
 
 def nearest(word: str, known: Collection[str]) -> str:
@@ -73,8 +36,9 @@ def nearest(word: str, known: Collection[str]) -> str:
 class Table:
     """A TOML table that knows its own key and records which of its keys were read."""
 
-    def __init__(self, path: str, values: Mapping[str, Any]) -> None:
+    def __init__(self, path: str, values: Mapping[str, Any], *, over_hosts: bool = False) -> None:
         self.path = path
+        self.over_hosts = over_hosts  # the services run on other machines
         self.values = dict(values)
         self._known: list[str] = []
 
@@ -93,7 +57,7 @@ class Table:
         value = self._take(name, {} if not required else None, "a table")
         if not isinstance(value, dict):
             raise SpecError(self.key(name), "expected a table")
-        return Table(self.key(name), value)
+        return Table(self.key(name), value, over_hosts=self.over_hosts)
 
     def tables(self, name: str) -> list["Table"]:
         """An array of tables."""
@@ -126,16 +90,28 @@ class Table:
             raise SpecError(self.key(name), f"expected {expected}, not {value!r}")
         return value
 
+    def folder(self, name: str, shape: re.Pattern[str], expected: str, *, on_host: bool = False) -> str | None:
+        """A path of that shape, in which `~` is the home folder; or None. `on_host`: it is where the service runs."""
+        if (value := self.text(name, None)) is None:
+            return None
+        if on_host and self.over_hosts and value.startswith("~"):
+            raise SpecError(self.key(name), "~ can be the home folder here or on the host; write the absolute path")
+        path = value if "\0" in value else os.path.expanduser(value)  # noqa: PTH111 - keeps the rest as it is written
+        if not shape.fullmatch(path):
+            raise SpecError(self.key(name), f"expected {expected}, not {value!r}")
+        return path
+
     def choice(self, name: str, choices: tuple[Any, ...], default: Any = None) -> Any:
-        """One of the given values."""
+        """One of the given values, in any case, with or without quotes."""
         value = self._take(name, default, "one of " + ", ".join(map(str, choices)))
-        if value not in choices or isinstance(value, bool):
-            raise SpecError(self.key(name), f"expected {_one_of(choices)}, not {value!r}")
-        return value
+        for choice in choices:
+            if not isinstance(value, bool) and (choice == value or str(choice) == str(value).strip().lower()):
+                return choice
+        raise SpecError(self.key(name), f"expected {_one_of(choices)}, not {value!r}")
 
     def integer(self, name: str, *, at_least: int, at_most: int | None = None, default: int | None = None) -> int:
         """A whole number within limits."""
-        value = self._take(name, default, "a whole number")
+        value = _unquoted(self._take(name, default, "a whole number"))
         in_range = type(value) is int and at_least <= value and (at_most is None or value <= at_most)
         if not in_range:
             limits = f"from {at_least}" + (f" to {at_most}" if at_most is not None else "")
@@ -144,7 +120,7 @@ class Table:
 
     def number(self, name: str) -> float | None:
         """A number greater than 0, or None."""
-        value = self._take(name, None, "a number", optional=True)
+        value = _unquoted(self._take(name, None, "a number", optional=True))
         if value is not None and (type(value) not in {int, float} or value <= 0):
             raise SpecError(self.key(name), f"expected a number greater than 0, not {value!r}")
         return None if value is None else float(value)
@@ -152,10 +128,9 @@ class Table:
     def flag(self, name: str, *, default: bool) -> bool:
         """True or false."""
         value = self._take(name, default, "true or false")
-        if not isinstance(value, bool):
-            quoted = "; remove the quotes" if value in ("true", "false") else ""
-            raise SpecError(self.key(name), f"expected true or false, not {value!r}{quoted}")
-        return value
+        if (flag := _FLAGS.get(str(value).strip().lower())) is None:
+            raise SpecError(self.key(name), f"expected true or false, not {value!r}")
+        return flag
 
     def texts(self, name: str) -> tuple[str, ...]:
         """A list of strings; empty if missing."""
@@ -167,25 +142,43 @@ class Table:
     def duration(self, name: str, default: float) -> float:
         """A duration such as `5s`, in seconds."""
         value = self._take(name, default, "a duration")
-        if value is default:
-            return float(value)
-        try:
-            return parse_duration(str(value))
-        except ValueError as error:
-            raise SpecError(self.key(name), str(error)) from error
+        return float(value) if value is default else self._read(name, parse_duration, value)
 
     def size(self, name: str, default: int, *, at_least: int) -> int:
         """A size such as `10MB`, in bytes."""
         value = self._take(name, default, "a size")
         if value is default:
             return int(default)
-        try:
-            size = parse_size(str(value))
-        except ValueError as error:
-            raise SpecError(self.key(name), str(error)) from error
+        size = self._read(name, parse_size, value)
         if size < at_least:
             raise SpecError(self.key(name), f"expected at least {at_least // 2**10}kB, not {value}")
         return size
+
+    def size_text(self, name: str, native: re.Pattern[str], *, per_second: bool = False) -> str | None:
+        """A size for Docker or rclone, or None.
+
+        The program's `native` form stays as it is: another spelling of it would make the containers outdated.
+        """
+        value = self._take(name, None, "a size", optional=True)
+        if value is None or (isinstance(value, str) and native.fullmatch(value)):
+            return value
+        size = self._read(name, parse_size, str(value).removesuffix("/s") if per_second else value)
+        return f"{-(-size // 1024)}k"
+
+    def times_of_day(self, name: str, default: str) -> tuple[str, ...]:
+        """One time of day in UTC or a list of them, each as `03:00`."""
+        value = self._take(name, default, "times of day")
+        texts = [str(each) for each in (value if isinstance(value, list) else [value])]
+        times = [self._read(name, parse_time_of_day, re.sub(r"(?i) ?(UTC|Z)$", "", text)) for text in texts]
+        if exact := next((time for time in times if time.second or time.microsecond), None):
+            raise SpecError(self.key(name), f"expected whole minutes, not {exact}")
+        return tuple(f"{time:%H:%M}" for time in times)
+
+    def _read(self, name: str, parse: Callable[[str], T], value: object) -> T:
+        try:
+            return parse(str(value))
+        except ValueError as error:
+            raise SpecError(self.key(name), str(error)) from error
 
     def _take(self, name: str, default: Any, expected: str, *, optional: bool = False) -> Any:
         self._known.append(name)
@@ -193,6 +186,13 @@ class Table:
         if value is None and not optional:
             raise SpecError(self.key(name), f"missing; expected {expected}")
         return value
+
+
+def _unquoted(value: Any) -> Any:
+    """The number, if the value is one in quotes."""
+    if isinstance(value, str) and (match := _QUOTED_NUMBER.fullmatch(value.strip())):
+        return float(match[0]) if match[1] else int(match[0])
+    return value
 
 
 def _one_of(choices: tuple[Any, ...]) -> str:
