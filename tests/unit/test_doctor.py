@@ -549,9 +549,9 @@ def without_observations(facts: Facts) -> Facts:
 def test_unexamined_check_never_passes() -> None:
     examination = judge(without_observations(healthy_facts("compose")))
     passed = {diagnosis.code for diagnosis in examination.ended(CheckOutcome.PASSED)}
-    # These need only haop.toml, the mode of .env and this machine.
+    # These need only haop.toml, .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
-    alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous"}
+    alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous", "env-variable"}
     assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))

@@ -54,6 +54,8 @@ def env_readable(facts: Facts) -> Results:
 )
 def env_variable(facts: Facts) -> Results:
     """A value that other programs would expand."""
+    if isinstance(facts.secrets, Gap):
+        yield facts.secrets
     yield from map(symptom, facts.project.variables)
 
 
