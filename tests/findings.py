@@ -15,7 +15,7 @@ def problems(cluster):
 def assert_outcome(done, cluster, codes):
     """Assert that the command reported exactly these findings: exit code 3, or 0 if there are none.
 
-    Its text names no codes, so they are observed again; the text must have as many warnings and errors.
+    The output has no codes, so the cluster is assessed again; the text must have as many warnings and errors.
     """
     found = problems(cluster)
     assert done.code == (3 if codes else 0), done.out + done.err

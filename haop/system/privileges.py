@@ -142,7 +142,7 @@ def require_trusted(folder: Path, *names: str) -> None:
 
 
 def others_write(status: os.stat_result) -> bool:
-    """Whether users other than the owner and root can write to it. A group counts if it has other members."""
+    """Whether users other than the owner and root can write to the file. A group counts if it has other members."""
     if status.st_mode & stat.S_IWOTH:
         return True
     if not status.st_mode & stat.S_IWGRP or not status.st_gid:

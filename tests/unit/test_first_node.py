@@ -62,7 +62,7 @@ def test_start_that_may_lose_writes_is_reported(found, memory, silent, blank, me
     assert (message in problem) if message else (problem is None)
 
 
-def test_a_removed_node_counts_if_etcd_does_not_know_better():
+def test_a_removed_node_counts_unless_etcd_rules_it_out():
     assert "db4 may have later data" in risk(STANDBYS, None, silent=(), blank=(), removed=["db4"])
     assert risk(STANDBYS, SYNC, silent=(), blank=(), removed=["db1"]) is None
     assert "db1@B may have later data" in risk(STANDBYS, ASYNC, silent=(), blank=(), removed=["db1@B"])

@@ -75,7 +75,7 @@ def test_each_anomaly_is_detected(change: Callable[[Lists], None], kind: str, re
 
 
 def test_lost_transaction_is_no_other_anomaly() -> None:
-    """The last ones, as after the failover of an asynchronous cluster."""
+    """The last transactions are lost, as after the failover of an asynchronous cluster."""
     ledger, lists = serial([Outcome.ACKNOWLEDGED] * 40)
     gone = {log.next_id - log.ids[1] for log in ledger.transaction_writers}
     kept = {name: [item for item in items if item not in gone] for name, items in lists.items()}

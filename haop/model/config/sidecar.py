@@ -84,7 +84,7 @@ class Sidecar:
 
     @property
     def required_keys(self) -> tuple[str, ...]:
-        """Those of `keys` that `.env` must have, each on one line."""
+        """The `keys` that `.env` must have, each on one line."""
         return self.keys
 
     @property

@@ -56,7 +56,7 @@ class HostStack:
 
     @property
     def compose(self) -> "Compose":
-        """Runs `docker compose` for its part of the stack."""
+        """Runs `docker compose` for this host's containers."""
         from haop.docker.compose import Compose  # noqa: PLC0415 - see above
 
         return Compose(self._project.stack / f"{self.host.name}.yaml", self._project.root / ENV, ssh.engine(self.host))
@@ -104,7 +104,7 @@ class HostStack:
                     raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
 
     def check_base(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> None:
-        """Before a build from the nodes' image: pull it, and refuse an unusable one. Refuse an unusable device."""
+        """Pull the base image of the nodes before a build, and refuse an unusable image. Refuse an unusable device."""
         from haop.docker.compose import pull  # noqa: PLC0415 - see above
 
         base = node_image(self._project.spec)
