@@ -8,6 +8,7 @@ from itertools import chain, groupby, islice, takewhile
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.config.hosts import WATCHER
+from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import nearest
 from haop.model.service import LogLine
 from haop.postgres.log import LEVELS
@@ -100,13 +101,18 @@ def format_event(event: Event) -> str:
     return " ".join(part for part in parts if part) + duration + (f": {event.detail}" if event.detail else "")
 
 
+def with_logs(spec: ClusterSpec) -> list[str]:
+    """The nodes, and the other services whose logs haop can read."""
+    known = [*(node.name for node in spec.nodes), *(name for name, each in spec.sidecars.items() if each.logs_as_node)]
+    if spec.hosts:
+        known += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
+    return known
+
+
 def _log_names(cluster: Cluster, asked: Sequence[str]) -> list[str]:
     spec = cluster.project.spec
-    nodes = [node.name for node in spec.nodes]
-    others = [name for name, sidecar in spec.sidecars.items() if sidecar.logs_as_node]
-    if spec.hosts:
-        others += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
-    known = nodes + others
+    nodes, known = [node.name for node in spec.nodes], with_logs(spec)
+    others = [name for name in known if name not in nodes]
     for name in asked:
         if name in spec.sidecars and name not in known:
             raise Refused(f"haop does not read the log of {name}", hint=f"docker logs {spec.name}-{name}-1")

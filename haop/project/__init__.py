@@ -219,7 +219,12 @@ class Project:
 
     def newest_events(self) -> Iterator[Event]:
         """The events of the audit trail, the newest first; read only as far as needed."""
-        return _events(event_log.newest_first(self.state))
+        return newest_events(self.root)
+
+
+def newest_events(root: Path) -> Iterator[Event]:
+    """As `Project.newest_events`, also in a folder whose `haop.toml` cannot be read."""
+    return _events(event_log.newest_first(root / STATE))
 
 
 def _drill_time(report: Path) -> datetime | None:

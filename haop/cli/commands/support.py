@@ -1,14 +1,16 @@
-"""explain: what a code means."""
+"""explain, report: what a code means; an archive for whoever helps."""
 
-from typing import Annotated
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
 
-from haop.cli.options import JsonOption
+from haop.cli.options import JsonOption, become_owner, folder
 
 
 def register(app: typer.Typer) -> None:
     app.command()(explain)
+    app.command()(report)
 
 
 def explain(
@@ -49,3 +51,63 @@ def explain(
             codes = "  ".join(sorted(entry.code for entry in entries_of))
             parts.append((chapter, textwrap.fill(codes, width, break_on_hyphens=False, break_long_words=False)))
     typer.echo("\n\n".join(f"{typer.style(title, bold=True)}\n\n{text}" for title, text in parts))
+
+
+def report(
+    ctx: typer.Context,
+    output: Annotated[
+        Path | None,
+        typer.Option("--output", "-o", metavar="FILE", help="The archive; default: haop-report-TIME.tar.gz, here."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Write an archive for whoever helps you, without secrets.
+
+    It has the configuration, status, doctor, events, logs, drills and versions; no password, key, query or row. Names
+    and addresses of machines, roles and databases stay. It changes nothing, sends nothing and overwrites no file.
+
+    Works also while the cluster or Docker is down, or haop.toml or .env is broken: manifest.json names each part that
+    is missing, and the exit code is still 0.
+
+    \b
+    Examples:
+      haop report
+      haop report --output /tmp/shop.tar.gz && tar -xzOf /tmp/shop.tar.gz | less
+    """
+    from datetime import UTC, datetime
+
+    from haop import project
+    from haop.cli.output import console
+    from haop.cli.output.doctor import document
+    from haop.cli.output.status import status_document
+    from haop.cluster import Cluster
+    from haop.doctor.examination import examine
+    from haop.operations.status import observe
+    from haop.project import moved
+    from haop.report import archive, parts
+
+    def status(loaded: project.Project) -> dict[str, Any]:
+        moved.require_not_moved(loaded, "status")
+        return status_document(loaded.spec, observe(Cluster.of(loaded, exposed=True)))
+
+    def doctor(loaded: project.Project) -> dict[str, Any]:
+        moved.require_not_moved(loaded, "doctor")
+        found = document(examine(loaded), ())
+        # `why` is the same in every cluster, and its quotations would be hidden.
+        return {**found, "checks": [{k: v for k, v in check.items() if k != "why"} for check in found["checks"]]}
+
+    def gather() -> list[parts.Part]:
+        with console.Steps().step("gather the report"):
+            return parts.gather(root, {"status.json": status, "doctor.json": doctor})
+
+    root, now = project.find(folder(ctx)), datetime.now(UTC)
+    path = (output or Path(f"haop-report-{now:%Y%m%dT%H%M%S}.tar.gz")).absolute()
+    become_owner(root, (root / project.CONFIG).resolve())
+    manifest = archive.write(path, now, gather)
+    if as_json:
+        console.print_json({**manifest, "path": str(path)})
+        return
+    for part in manifest["parts"]:
+        if part["problem"]:
+            console.warn(f"{part['name']}{'' if part['included'] else ' is missing'}: {part['problem']}", None)
+    console.print_plain((str(path), ""))

@@ -1,0 +1,4 @@
+"""`haop report`: one archive for whoever helps, with only what a list allows.
+
+Begin with `parts.py`, which lists the files. `configuration.py`, `logs.py` and `redaction.py` decide what they keep.
+"""

@@ -1,0 +1,113 @@
+"""Makes free text safe to share. Messages quote other messages, so any of them may hold a secret or a row's value.
+
+Known secrets are replaced first. Because haop cannot know all secrets, a word then stays only if a list has it: the
+words of haop's own source, those of `words.txt`, the names of the cluster, and numbers.
+"""
+
+import base64
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, quote_plus
+
+from haop.system.files import shipped
+
+HIDDEN = "[hidden]"
+
+_LONGEST = 2000
+# After these, the rest of a text is a query, a row or a command line.
+_REST = re.compile(
+    r"(\b(?:DETAIL|CONTEXT|STATEMENT|QUERY|LINE \d+|statement|query|was running|command was):"
+    r"|\bKey(?= \()|\brow contains"
+    r"|(?=\bCOPY \S+ (?:FROM|TO|\())"
+    r"|(?i:(?=\b(?:select\s.*\bfrom|insert\s+into|update\s+\S+\s+set|delete\s+from|values\s*\(|password\s+')))).*",
+    re.DOTALL,
+)
+_CREDENTIALS = re.compile(
+    r"""\w+://\S*[@?]\S*|[^\s:]+:\S+@\S+|(?i:\b\w*(?:password|pwd|secret|token|key)\s?=\s?(?:'[^']*'|"[^"]*"|\S+))"""
+)
+_QUOTED = re.compile(r"""(?<!\w)(?:"([^"]*)"?|'([^']*)'?|«([^»]*)»?|»([^«]*)«?)""")
+_TOKEN = re.compile(r"""[^\s"'`()\[\]{}<>,;=]+""")
+_NUMBER = re.compile(
+    r"[a-z]?\d{1,12}[a-zA-Zµ]{0,3}"  # with a unit
+    r"|(?:db|ipv|sha|md|utf|tlsv|x|etcd|python|aarch|arm|amd)\d{1,3}"
+    r"|\d+T\d+Z?|0000[0-9A-F]{4}(?:[0-9A-F]{16})?|7\d{18}",  # a time, a file of the WAL, a system identifier
+    re.IGNORECASE,
+)
+_POSITION = re.compile(r"\b[0-9A-F]{1,8}/[0-9A-F]{1,8}\b|\bsha256:[0-9a-f]{12,64}\b")
+_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+_NAME = re.compile(r"[\w./:+-]{1,200}(@sha256:[0-9a-f]+)?")
+_KEY = re.compile(r"[a-z_.]{1,50}|[A-Z]+(_[A-Z0-9]+)+")
+
+
+class Redactor:
+    """Filters texts with the secrets and the names of one project."""
+
+    def __init__(self, secrets: Iterable[str], names: Iterable[str]) -> None:
+        forms = sorted({form for secret in secrets if secret for form in _forms(secret)}, key=len, reverse=True)
+        patterns = (re.escape(form) if len(form) > 5 else rf"(?<!\w){re.escape(form)}(?!\w)" for form in forms)
+        self._secrets = re.compile("|".join(patterns) or "(?!)")
+        self._names = {*names}
+        self._words = _vocabulary() | {word.lower() for name in self._names for word in re.findall(r"[^\W_]+", name)}
+
+    def text(self, text: str) -> str:
+        """A message, without what the lists do not allow."""
+        text = self._secrets.sub(HIDDEN, text)[:_LONGEST]
+        text = _REST.sub(lambda rest: f"{rest[1]} {HIDDEN}".lstrip(), text)
+        text = _QUOTED.sub(self._quoted, _CREDENTIALS.sub(HIDDEN, text))
+        return _TOKEN.sub(lambda token: token[0] if self._is_allowed(token[0]) else HIDDEN, text)
+
+    def name(self, text: str) -> str:
+        """The name of a machine, user, folder or image, which no list of words has."""
+        return self._secrets.sub(HIDDEN, text) if _NAME.fullmatch(text) and "://" not in text else self.text(text)
+
+    def key(self, text: str) -> str:
+        """The name of a setting or a variable; it may be mistyped, which is worth seeing."""
+        return self.name(text) if _KEY.fullmatch(text) else self.text(text)
+
+    def document(self, value: Any) -> Any:
+        """A JSON document with each of its texts filtered."""
+        if isinstance(value, Mapping):
+            return {
+                self.key(str(key)): self.name(item) if key == "image" and item else self.document(item)
+                for key, item in value.items()
+            }
+        if isinstance(value, list | tuple):
+            return [self.document(item) for item in value]
+        return value if value is None or isinstance(value, int | float) else self.text(str(value))
+
+    def _quoted(self, match: re.Match[str]) -> str:
+        """Messages quote values. Only names stay: those of the cluster, and those of files and settings."""
+        inner = match[match.lastindex or 0]
+        is_name = re.fullmatch(r"[\w./:-]*[_./][\w./:-]*", inner) or inner in {"postgres", "sync", "async", "", HIDDEN}
+        return match[0] if is_name or inner in self._names else f'"{HIDDEN}"'
+
+    def _is_allowed(self, token: str) -> bool:
+        """A token is hidden as a whole: its other parts would be parts of the secret."""
+        return token.isprintable() and all(map(self._is_word, re.findall(r"[^\W_]+", _POSITION.sub("", token))))
+
+    def _is_word(self, run: str) -> bool:
+        if run.lower() in self._words or _NUMBER.fullmatch(run):
+            return True
+        parts = _WORD.findall(run)  # of a name such as ConnectionRefusedError
+        return "".join(parts) == run and all(len(part) > 2 and part.lower() in self._words for part in parts)
+
+
+def _forms(secret: str) -> Iterator[str]:
+    """A secret as programs write it: in a URL, in JSON, in SQL, in a password file, in base64."""
+    data = secret.encode(errors="replace")
+    yield from (secret, quote(data, safe=""), quote(data), quote_plus(data), json.dumps(secret)[1:-1])
+    yield from (secret.replace("'", "''"), re.sub(r"([:\\])", r"\\\1", secret))
+    yield from (encode(data).decode().rstrip("=") for encode in (base64.b64encode, base64.urlsafe_b64encode))
+
+
+@cache
+def _vocabulary() -> frozenset[str]:
+    """Read from the source, so that a new message of haop needs no entry in a list."""
+    here = Path(__file__).parent
+    scripts = (path for path in shipped("templates").rglob("*.sh*") if path.is_file())
+    files = [here / "words.txt", *here.parent.rglob("*.py"), *scripts]
+    return frozenset(word for path in files for word in re.findall("[a-z]+", path.read_text(encoding="utf-8").lower()))
