@@ -46,6 +46,7 @@ lock: $(STAMP) ## Pin by hash what haop and its demo application are installed w
 	$(LOCK) --python-version 3.11 --all-extras pyproject.toml --output-file requirements.txt
 	$(LOCK) --python-version 3.13 compose/web/requirements.in --output-file compose/web/requirements.txt
 	$(LOCK) --python-version 3.11 compose/patroni/requirements.in --output-file compose/patroni/requirements.txt
+	$(LOCK) --python-version 3.13 compose/monitoring/requirements.in --output-file compose/monitoring/requirements.txt
 	$(BIN)/python -m venv --clear --without-pip .venv/.locked
 	$(BIN)/pip --python .venv/.locked/bin/python install --quiet --require-hashes --requirement requirements.txt
 	$(BIN)/cyclonedx-py environment .venv/.locked --pyproject pyproject.toml --output-reproducible --output-file sbom.cdx.json

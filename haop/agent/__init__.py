@@ -3,18 +3,14 @@
 In the Patroni image (compose/patroni/Dockerfile):
 
     watcher   one on each host: deletes the leader key of a dead primary, and defragments etcd
-    metrics   threads of the watcher: collect the metrics of its host, and export those of the cluster
+    reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
     rewind    wraps pg_rewind for Patroni
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
-In the monitoring image (compose/monitoring/Dockerfile):
-
-    monitor   runs Prometheus and Alertmanager, and delivers the alerts
-
-The images contain no other part of haop: this package imports none, and haop does not import this package. An image
+The image contains no other part of haop: this package imports none, and haop does not import this package. The image
 gets only the modules that it runs, because any change to them replaces its containers at the next `haop up`.
 
 Until then haop also works with the containers of an older release. So these stay compatible: the paths of the launchers
-in /opt/haop, the keys of watch.json and of `fault.Fault`, and the JSON line that `monitor.notify` logs.
+in /opt/haop, and the keys of watch.json and of `fault.Fault`.
 """

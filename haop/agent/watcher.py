@@ -10,23 +10,24 @@ import logging
 import signal
 import sys
 import time
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from pathlib import Path
 from threading import Thread
-from typing import NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import docker
 import requests
 from docker.models.containers import Container
 
-from haop.agent import metrics
-from haop.agent.metrics import Document, encoded
+from haop.agent import reporter
 
 FILES = Path("/etc/haop")
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
 INTERVAL_SECONDS, DEFRAGMENT_SECONDS = 600, 60
+
+Document = dict[str, Any]  # JSON
 
 
 class Settings(TypedDict):
@@ -36,7 +37,7 @@ class Settings(TypedDict):
     nodes: list[str]  # the services of this host's nodes
     etcd: list[str]  # the URL of each member
     key: str  # Patroni's leader key
-    metrics: NotRequired[metrics.Settings]  # only with [monitoring]
+    report: NotRequired[reporter.Settings]  # only with [notify] or [monitoring]
 
 
 class Watcher:
@@ -86,12 +87,13 @@ class Watcher:
         if self.etcd_kv("txn", {"compare": [same], "success": [delete]}).get("succeeded"):
             LOG.warning("the container of the leader %s has ended: its key is deleted", name)
 
-    def execute(self, service: str, *command: str, user: str = "") -> str:
-        """Run a command in the container of a service, and return its standard output."""
-        container = self.docker.containers.list(filters={"label": [self.project, f"{SERVICE}={service}"]})[0]
-        output = container.exec_run(list(command), user=user, stderr=False).output
-        assert isinstance(output, bytes), "only a stream is an iterator"
-        return output.decode()
+    def containers(self) -> dict[str, Container]:
+        """The containers of the cluster on this host, by service."""
+        found = self.docker.containers.list(all=True, filters={"label": self.project}, ignore_removed=True)
+        return {container.labels.get(SERVICE, ""): container for container in found}
+
+    def put(self, key: str, value: str) -> None:
+        self.etcd_kv("put", {"key": encoded(key), "value": encoded(value)})
 
     def etcd_kv(self, method: str, document: Document) -> Document:
         """Send a request of the KV API to the first etcd member that answers; empty if no member does."""
@@ -107,6 +109,11 @@ class Watcher:
         answer = self.session.post(f"{url}/v3/{method}", json=document, timeout=seconds)
         answer.raise_for_status()
         return dict(answer.json())
+
+
+def encoded(text: str) -> str:
+    """Base64, which etcd's gRPC gateway requires for keys and values."""
+    return b64encode(text.encode()).decode()
 
 
 def has_exited(container: Container) -> bool:
@@ -148,6 +155,20 @@ def defragment_forever(settings: Settings) -> None:
         time.sleep(INTERVAL_SECONDS)
 
 
+def report_forever(settings: Settings) -> None:
+    """Store this host's report every few seconds, and resume after any error: Docker may restart, too."""
+    reports = reporter.Reporter(settings["report"], settings["nodes"])
+    while True:
+        try:
+            watcher = Watcher(settings)
+            while True:
+                watcher.put(settings["report"]["key"], json.dumps(reports.report(watcher.containers())))
+                time.sleep(reporter.INTERVAL_SECONDS)
+        except Exception as error:  # noqa: BLE001 - no error may stop the thread
+            LOG.warning("report: %s", error)
+        time.sleep(reporter.INTERVAL_SECONDS)
+
+
 def main() -> None:
     """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
@@ -155,8 +176,8 @@ def main() -> None:
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
     Thread(target=defragment_forever, args=(settings,), daemon=True).start()
-    if "metrics" in settings:
-        metrics.start(lambda: Watcher(settings), settings["metrics"])
+    if "report" in settings:
+        Thread(target=report_forever, args=(settings,), daemon=True).start()
     while True:
         try:
             Watcher(settings).run()

@@ -97,6 +97,8 @@ class Cluster:
             secrets=self.secrets.values,
             authority=ca_file.read_text(encoding="utf-8") if ca_file.exists() else "",
             require_tls=spec.require_tls,
+            config=self.project.root / CONFIG,
+            tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
         return {

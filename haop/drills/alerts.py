@@ -1,22 +1,22 @@
 """`haop drill alert`: triggers an alert with a real fault, and measures how soon its notification is delivered."""
 
 import itertools
-import json
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, replace
-from datetime import datetime
 
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.measure import Result
-from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
 from haop.model.config.sections import NOTIFY_URLS, max_connections
 from haop.model.config.spec import Durability
 from haop.model.config.table import nearest
-from haop.monitoring import prometheus
-from haop.monitoring.config import Monitoring
+from haop.monitoring import channel, messages
+from haop.monitoring.alerts import BY_NAME
+from haop.monitoring.channel import Delivery
+from haop.monitoring.config import service_name
 from haop.operations import status
 from haop.pooler.config import Pooler
 from haop.postgres.connection import Unanswered, connected, opened
@@ -30,10 +30,9 @@ from haop.system.waiting import meanwhile, wait_until
 _DEADLOCKS = 12
 _FREE_SHARE = 0.03  # share of max_connections, so that the application can still connect
 
-# From the start or end of a fault to its notification: two Prometheus intervals plus Alertmanager's delay.
-_SLACK_SECONDS = 45.0
-_START_SECONDS = 20.0
-_RESOLVE_SECONDS = 150.0  # Alertmanager sends "resolved" only at its next group interval
+# From the start or end of a fault to its notification, without the alert's own delay: a sample of the counters, and a
+# refresh of the slow checks.
+_SLACK_SECONDS = 150.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,10 +40,9 @@ class AlertDrill:
     """An alert, and the fault that triggers it."""
 
     name: str
-    alert: str  # in templates/monitoring/alerts.yml
+    alert: str  # in `haop.monitoring.alerts`
     also: tuple[str, ...] = ()  # other alerts that the same fault may cause
     does: str
-    pending_seconds: int  # how long the condition must hold before the rule fires
     fault: Callable[[Cluster], AbstractContextManager[None]]
     harmless: bool = False  # nothing has to be repaired if haop is killed
     lasts: str | None = None  # how long the alert keeps firing, if it outlasts the fault
@@ -135,10 +133,9 @@ def _primary(cluster: Cluster) -> str:
 
 
 TEST = AlertDrill(
-    name=prometheus.TEST,
+    name="test",
     alert="HaopAlertTest",
     does="breaks nothing",
-    pending_seconds=0,
     harmless=True,
     fault=lambda _: nullcontext(),
 )
@@ -146,22 +143,19 @@ ALERT_DRILLS = (
     AlertDrill(
         name="no-primary",
         alert="HaopNoPrimary",
-        pending_seconds=15,
         fault=_without_primary,
         does="freezes the primary, and keeps the guard from replacing it",
     ),
     AlertDrill(
-        name=prometheus.GUARD_ABSENT,
+        name="guard-absent",
         alert="HaopGuardAbsent",
-        pending_seconds=15,
         harmless=True,
         fault=lambda _: nullcontext(),
-        does="lets Prometheus get no metrics; the guard keeps running",
+        does="lets the notifier get no metrics; the guard keeps running",
     ),
     AlertDrill(
         name="standby-not-streaming",
         alert="HaopStandbyNotStreaming",
-        pending_seconds=60,
         fault=_without_standby,
         does="freezes a standby",
         also=("HaopSyncDegraded",),
@@ -169,7 +163,6 @@ ALERT_DRILLS = (
     AlertDrill(
         name="sync-degraded",
         alert="HaopSyncDegraded",
-        pending_seconds=30,
         fault=_without_standbys,
         does="freezes all standbys",
         also=("HaopStandbyNotStreaming",),
@@ -177,22 +170,19 @@ ALERT_DRILLS = (
     AlertDrill(
         name="connections-full",
         alert="HaopConnectionsFull",
-        pending_seconds=60,
         fault=_connections_exhausted,
         does="takes almost all connections of the primary",
     ),
     AlertDrill(
         name="deadlocks",
         alert="HaopDeadlocks",
-        pending_seconds=0,
         fault=_deadlocked,
         lasts="an hour",
         does=f"lets {2 * _DEADLOCKS} sessions wait for each other in pairs",
     ),
-    AlertDrill(  # the guard tries the pooler once a minute
+    AlertDrill(
         name="pooler-refused",
         alert="HaopPoolerRefused",
-        pending_seconds=90 + 60,
         does="freezes the pooler",
         fault=lambda cluster: _frozen(cluster, Pooler.name),
     ),
@@ -205,6 +195,7 @@ def supported(cluster: Cluster) -> tuple[AlertDrill, ...]:
     unsupported = {
         "sync-degraded": spec.durability is not Durability.SYNC,
         "no-primary": not cluster.deployment.has_guard,
+        "guard-absent": not service_name(spec),
         "pooler-refused": Pooler.name not in spec.sidecars,
     }
     return tuple(each for each in ALERT_DRILLS if not unsupported.get(each.name))
@@ -220,14 +211,6 @@ def find(cluster: Cluster, name: str) -> AlertDrill:
     if name not in known:
         raise Refused(f"no drill provokes the alert '{name}' here{nearest(name, known)}", hint=", ".join(known))
     return known[name]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Notification:
-    """A notification that the monitoring container sent or tried to send."""
-
-    at: datetime
-    receivers: Mapping[str, bool]  # each address without its secrets, and whether it accepted the message
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -262,52 +245,57 @@ def document(result: AlertResult) -> dict[str, object]:
 def drill(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> AlertResult:
     """Inject the fault, wait for the alert, repair the fault, and wait until the alert is resolved."""
     name, alert = alert_drill.name, alert_drill.alert
-    with suppress(DeadlineExceeded):  # after `haop up`, Prometheus and its target may still be starting
-        wait_until(lambda: not _scrape_problem(cluster), deadline=_START_SECONDS, waiting_for="Prometheus")
-    if problem := _scrape_problem(cluster):
-        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=problem)
-    try:  # the last drill may have ended a moment ago
-        wait_until(lambda: not _is_firing(cluster, alert), deadline=_SLACK_SECONDS, waiting_for=f"the end of {alert}")
-    except DeadlineExceeded:
+    if obstacle := channel.obstacle(cluster):
+        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=f"{obstacle}: haop up")
+    if alert in channel.firing(cluster):
         return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=f"{alert} was there before the drill")
     with audited(cluster.project, f"drill alert {name}") as outcome:
-        result = _measure(cluster, alert_drill, progress)
+        result = _test(cluster, progress) if alert_drill is TEST else _measure(cluster, alert_drill, progress)
         outcome.detail = ": ".join(filter(None, (str(result.word), result.reason)))
     return result
 
 
+def _test(cluster: Cluster, progress: Progress) -> AlertResult:
+    begun = SYSTEM_CLOCK.monotonic()
+    with progress.step(f"{TEST.name}: {TEST.does}; wait for the message"):
+        try:
+            receivers = channel.send_test(cluster)
+        except DeadlineExceeded as error:
+            return AlertResult(alert=TEST.name, word=Result.MISSED, reason=f"{error.message}; {error.hint}")
+    return _result(TEST.name, receivers, SYSTEM_CLOCK.monotonic() - begun)
+
+
 def _measure(cluster: Cluster, alert_drill: AlertDrill, progress: Progress) -> AlertResult:
-    name, alerts, begun = alert_drill.name, (alert_drill.alert, *alert_drill.also), SYSTEM_CLOCK.now()
+    name, alert, known = alert_drill.name, alert_drill.alert, channel.deliveries(cluster).keys()
+    deadline, begun = BY_NAME[alert].seconds + _SLACK_SECONDS, SYSTEM_CLOCK.monotonic()
     with (
         progress.step(f"{name}: {alert_drill.does}; wait for the message"),
-        prometheus.marked_as_drill(cluster, name, *alerts),
+        channel.drilled(cluster, alert, *alert_drill.also),
         _fault_injected(cluster, alert_drill),
     ):
-        notification = _await_notification(cluster, alert_drill.alert, "firing", begun, _deadline(cluster, alert_drill))
-        if not notification:
-            return _diagnose_no_notification(cluster, alert_drill)
-    ended, reason = SYSTEM_CLOCK.now(), None
-    if len(notification.receivers) != len(cluster.secrets.values.get(NOTIFY_URLS, "").split()):
-        reason = f"{Monitoring.name} does not have the {NOTIFY_URLS} of .env yet: haop up"
-    elif missed := [receiver for receiver, received in notification.receivers.items() if not received]:
-        reason = f"{', '.join(missed)} did not accept the message: check {NOTIFY_URLS} in .env, then haop up"
-    result = AlertResult(
-        alert=name,
-        word=Result.MISSED if reason else Result.PASSED,
-        reason=reason,
-        told_seconds=(notification.at - begun).total_seconds() if any(notification.receivers.values()) else None,
-        receivers=notification.receivers,
-    )
-    if reason or alert_drill.lasts:
+        sent = _await_delivery(cluster, alert, messages.FIRING, known, deadline)
+        seconds = SYSTEM_CLOCK.monotonic() - begun
+    if not sent:
+        return AlertResult(alert=name, word=Result.MISSED, reason=f"no alert was raised within {deadline:.0f} s")
+    result, ended = _result(name, sent.receivers, seconds), SYSTEM_CLOCK.monotonic()
+    if result.reason or alert_drill.lasts:
         return result
-    with (
-        progress.step(f"{name}: wait for the message that it is over"),
-        prometheus.marked_as_drill(cluster, "over", *alerts),
-    ):
-        resolved = _await_notification(cluster, alert_drill.alert, "resolved", ended, _RESOLVE_SECONDS)
+    with progress.step(f"{name}: wait for the message that it is over"):
+        resolved = _await_delivery(cluster, alert, messages.RESOLVED, known, _SLACK_SECONDS)
     if not resolved:
         return replace(result, word=Result.MISSED, reason="no notification that the alert is resolved")
-    return replace(result, over_seconds=(resolved.at - ended).total_seconds())
+    return replace(result, over_seconds=SYSTEM_CLOCK.monotonic() - ended)
+
+
+def _result(name: str, receivers: Mapping[str, bool], seconds: float) -> AlertResult:
+    missed = ", ".join(receiver for receiver, accepted in receivers.items() if not accepted)
+    return AlertResult(
+        alert=name,
+        word=Result.MISSED if missed else Result.PASSED,
+        reason=f"{missed} did not accept the message: check {NOTIFY_URLS} in .env, then haop up" if missed else None,
+        told_seconds=seconds if any(receivers.values()) else None,
+        receivers=receivers,
+    )
 
 
 @contextmanager
@@ -329,58 +317,15 @@ def _fault_injected(cluster: Cluster, alert_drill: AlertDrill) -> Iterator[None]
         raise stopped
 
 
-def _await_notification(
-    cluster: Cluster, alert: str, status: str, since: datetime, seconds: float
-) -> Notification | None:
-    """The first delivery attempt. Retries are ignored: a receiver that rejects it would have missed a real alert."""
+def _await_delivery(
+    cluster: Cluster, alert: str, status: str, known: Collection[str], seconds: float
+) -> Delivery | None:
+    """The first message of this kind that is not among the known ones."""
+
+    def delivered() -> Delivery | None:
+        new = (each for key, each in channel.deliveries(cluster).items() if key not in known)
+        return next((each for each in new if (each.alert, each.status) == (alert, status)), None)
+
     with suppress(DeadlineExceeded):
-        return wait_until(
-            lambda: next(_notifications(cluster, alert, status, since), None),
-            deadline=seconds,
-            pause=0.5,
-            waiting_for="the message",
-        )
+        return wait_until(delivered, deadline=seconds, pause=0.5, waiting_for="the message")
     return None
-
-
-def _notifications(cluster: Cluster, alert: str, status: str, since: datetime) -> Iterator[Notification]:
-    """The notifications that haop/agent/monitor.py has logged."""
-    for line in cluster.runtime.logs([Monitoring.name], since=since):
-        if line.is_decision:
-            with suppress(ValueError):  # not every log line is JSON
-                sent = json.loads(line.message.partition("\n")[0].removeprefix("haop: "))
-                if (sent["alert"], sent["status"]) == (alert, status):
-                    yield Notification(at=line.at, receivers=sent["receivers"])
-
-
-def _diagnose_no_notification(cluster: Cluster, alert_drill: AlertDrill) -> AlertResult:
-    """The result, with a diagnosis, if no delivery was attempted."""
-    name = alert_drill.name
-    if name != prometheus.GUARD_ABSENT and (problem := _scrape_problem(cluster)):
-        return AlertResult(alert=name, word=Result.INCONCLUSIVE, reason=problem)
-    if _is_firing(cluster, alert_drill.alert):
-        reason = f"Prometheus has noticed it, but Alertmanager sends nothing: haop logs --node {Monitoring.name}"
-    else:
-        reason = f"Prometheus has not noticed it within {_deadline(cluster, alert_drill):.0f} s"
-    return AlertResult(alert=name, word=Result.MISSED, reason=reason)
-
-
-def _scrape_problem(cluster: Cluster) -> str | None:
-    """Why Prometheus has no metrics of haop; None if the scrape succeeds."""
-    try:
-        targets_up = prometheus.query(cluster, 'up{job="haop"} == 1')
-    except HaopError as error:
-        return error.message
-    if targets_up:
-        return None
-    hint = "the guard: haop guard status" if cluster.deployment.has_guard else "the host's watcher: haop up"
-    return f"Prometheus gets no metrics from {hint}"
-
-
-def _deadline(cluster: Cluster, alert_drill: AlertDrill) -> float:
-    """Seconds to wait for the notification; on several hosts the watchers sample only every 30 s."""
-    return alert_drill.pending_seconds + _SLACK_SECONDS + (0 if cluster.deployment.has_guard else 30)
-
-
-def _is_firing(cluster: Cluster, alert: str) -> bool:
-    return alert in prometheus.firing(cluster)

@@ -18,7 +18,6 @@ REQUIRE_AUTH_SINCE = 16  # the first libpq with require_auth
 
 POOLER = "haop_pooler"  # PgBouncer's role: may only look up the verifiers of ordinary roles
 EXPORTER = "haop_exporter"  # postgres_exporter's role: may read statistics
-METRICS = "haop_metrics"  # not a role: authenticates the watcher's metrics to Prometheus on multi-host clusters
 
 _PROTOCOL = 3 << 16
 _STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in recovery

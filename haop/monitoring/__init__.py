@@ -1,4 +1,5 @@
-"""Prometheus metrics, notifications and the `[monitoring]` sidecar.
+"""Metrics and notifications, both made from the findings of `haop status` and the events of the audit trail.
 
-Begin in `metrics.py` for the metrics, or in `notifications.py` for `[notify]`.
+Begin with `alerts`, the table of what is sent. `snapshot` observes the cluster, `tracker` decides what is new or
+solved, `messages` writes the text, and `notifier` delivers it. `metrics` makes time series of the same snapshots.
 """

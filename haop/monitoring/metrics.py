@@ -1,5 +1,6 @@
 """The Prometheus metrics, and a Grafana dashboard of them."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,13 +11,16 @@ from haop.model.config.spec import Durability
 from haop.model.server import Role, Server
 from haop.model.settings import ARCHIVE
 from haop.model.status import Reachable
+from haop.monitoring.messages import TEST_ACTION
 from haop.monitoring.snapshot import Snapshot
 from haop.postgres.stats import ServerStats
+from haop.system.clock import SYSTEM_CLOCK
 
 # Labels and a value; without a value there is no series.
 Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]
 
 _SOURCE = {"type": "prometheus", "uid": "${datasource}"}
+_TEST_SECONDS = 60
 _WIDTH = 24  # of Grafana's grid
 
 
@@ -87,14 +91,28 @@ def _slots(value: str) -> Callable[[Snapshot], Samples]:
 
 
 def _failovers(snapshot: Snapshot) -> Samples:
+    """Patroni's count as the guard's."""
+    counts = Counter(
+        ("guard" if event.action.startswith("guard") or event.actor == "patroni" else "operator", event.outcome)
+        for event in snapshot.failovers
+    )
     for initiator in ("guard", "operator"):
         for outcome in ("done", "failed"):
-            yield {"by": initiator, "outcome": outcome}, snapshot.failovers.get((initiator, outcome), 0)
+            yield {"by": initiator, "outcome": outcome}, counts[initiator, outcome]
+
+
+def _last_failover(snapshot: Snapshot) -> float | None:
+    return max((event.at.timestamp() for event in snapshot.failovers if event.outcome == "done"), default=None)
+
+
+def _is_tested(snapshot: Snapshot) -> float:
+    tests = (event.at for event in snapshot.events if event.action == TEST_ACTION)
+    return any((SYSTEM_CLOCK.now() - at).total_seconds() < _TEST_SECONDS for at in tests)
 
 
 def _findings(snapshot: Snapshot) -> Samples:
-    for finding in snapshot.assessment.findings if snapshot.slow else ():
-        yield {"code": finding.code, "severity": str(finding.severity), "node": finding.node or ""}, 1
+    for code, severity, node in dict.fromkeys((each.code, each.severity, each.node) for each in snapshot.findings):
+        yield {"code": code, "severity": str(severity), "node": node or ""}, 1
 
 
 def _disks(value: str) -> Callable[[Snapshot], Samples]:
@@ -248,7 +266,7 @@ METRICS = (
         "haop_last_failover_timestamp_seconds",
         "Time of the last successful failover.",
         (),
-        _one(lambda snapshot: _seconds(snapshot.failed_over_at)),
+        _one(_last_failover),
     ),
     Metric(
         "haop_last_drill_timestamp_seconds",
@@ -294,6 +312,13 @@ METRICS = (
         ("code", "severity", "node"),
         _findings,
     ),
+    Metric(
+        "haop_observed",
+        "Whether every check has run against the present primary; if not, a missing finding is no recovery.",
+        (),
+        _one(lambda snapshot: snapshot.is_complete),
+    ),
+    Metric("haop_alert_test", "1 for a minute after `haop notify test`.", (), _one(_is_tested)),
 )
 
 

@@ -1,108 +1,106 @@
-"""The HTTP server for Prometheus scrapes, on loopback or a Unix socket."""
+"""Serves the metrics to Prometheus, and the observations to the monitoring container; on this machine only."""
 
 import socket
 import socketserver
-import threading
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from prometheus_client import CollectorRegistry, generate_latest, make_wsgi_app
+from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
-from prometheus_client.registry import Collector
 
 from haop.cluster import Cluster
+from haop.errors import HaopError
 from haop.monitoring import metrics
-from haop.monitoring.config import SOCKET, Monitoring
+from haop.monitoring.observation import Observation
 from haop.monitoring.snapshot import Sampler
 from haop.system import files
 
-_HOST = "127.0.0.1"
+OBSERVATION = "/observation"
 
 
-class _Metrics(Collector):
+class Pages:
+    """The two views of a sampler's snapshots."""
+
     def __init__(self, sampler: Sampler) -> None:
         self._sampler = sampler
-        self._lock = threading.Lock()
+        self._registry = CollectorRegistry(auto_describe=False)
+        self._registry.register(self)
+
+    def observation(self) -> Observation:
+        return self._sampler.snapshot().observation
+
+    def page(self, path: str) -> bytes:
+        """The observation as JSON; at any other path the metrics, in Prometheus' text format."""
+        return self.observation().to_json().encode() if path == OBSERVATION else generate_latest(self._registry)
 
     def collect(self) -> Iterator[Metric]:
-        with self._lock:
-            snapshot = self._sampler.snapshot()
+        """Called by the registry."""
+        seen = self._sampler.snapshot()
         for metric in metrics.METRICS:
             kind = CounterMetricFamily if metric.is_counter else GaugeMetricFamily
             family = kind(metric.name, metric.help, labels=metric.labels)
-            for labels, value in metrics.samples(metric, snapshot):
+            for labels, value in metrics.samples(metric, seen):
                 family.add_metric(labels, value)
             yield family
 
-    def describe(self) -> list[Metric]:
-        """Empty, so that no server is queried before the first scrape."""
-        return []
-
 
 def text(cluster: Cluster) -> str:
-    """The current metrics in Prometheus' text format."""
-    registry, sampler = CollectorRegistry(auto_describe=False), Sampler(cluster)
+    """The metrics of this moment."""
+    sampler = Sampler(cluster)
     try:
         sampler.refresh_slow_metrics()
-        registry.register(_Metrics(sampler))
-        return generate_latest(registry).decode()
+        return Pages(sampler).page("/metrics").decode()
     finally:
         sampler.close()
 
 
-def serve(cluster: Cluster) -> None:
-    """Serve at http://127.0.0.1:PORT/metrics and on the socket for `[monitoring]`, each if `haop.toml` enables it.
+def serve_port(port: int, page: Callable[[str], bytes]) -> None:
+    """Serve only the metrics: every user of the machine can connect.
 
     Raises:
         OSError: the port is in use.
     """
-    registry, spec = CollectorRegistry(auto_describe=False), cluster.project.spec
-    registry.register(_Metrics(Sampler(cluster)))
-    with ExitStack() as opened:
-        servers = list[_Server]()
-        if spec.guard.metrics:
-            servers.append(_Server((_HOST, spec.guard.metrics), _QuietHandler))
-        if Monitoring.name in spec.sidecars:
-            path = cluster.project.state / SOCKET
-            folder = opened.enter_context(files.opened(path.parent))
-            servers.append(_SocketServer(f"/proc/self/fd/{folder}/{path.name}"))
-        threads = [threading.Thread(target=server.serve_forever, daemon=True) for server in servers]
-        for server, thread in zip(servers, threads, strict=True):
-            server.set_app(make_wsgi_app(registry))
-            thread.start()
-        for thread in threads:
-            thread.join()
+    with _Server(("127.0.0.1", port), _handler(lambda _: page("/metrics"))) as server:
+        server.serve_forever()
 
 
-class _QuietHandler(WSGIRequestHandler):
-    timeout = 5  # for a client that sends no request
+def serve_socket(path: Path, page: Callable[[str], bytes]) -> None:
+    """Serve both pages on a Unix socket."""
+    with files.opened(path.parent) as folder:
+        short = Path(f"/proc/self/fd/{folder}/{path.name}")  # the path of a socket has at most 107 bytes
+        short.unlink(missing_ok=True)
+        with _SocketServer(str(short), _handler(page)) as server:  # type: ignore[arg-type] # this family has paths
+            short.chmod(0o666)
+            server.serve_forever()
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the name of the base class
-        """Log nothing: there is a request every few seconds."""
+
+def _handler(page: Callable[[str], bytes]) -> type[BaseHTTPRequestHandler]:
+    class Handler(BaseHTTPRequestHandler):
+        timeout = 5  # for a client that sends no request
+
+        def do_GET(self) -> None:
+            try:
+                status, body = HTTPStatus.OK, page(self.path)
+            except (HaopError, OSError) as error:
+                status, body = HTTPStatus.SERVICE_UNAVAILABLE, str(error).encode()
+            self.send_response(status)
+            self.send_header("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_: object) -> None:
+            """Log nothing: there is a request every few seconds."""
+
+    return Handler
 
 
-class _Server(socketserver.ThreadingMixIn, WSGIServer):
+class _Server(socketserver.ThreadingTCPServer):
     daemon_threads = True
+    allow_reuse_address = True
 
 
 class _SocketServer(_Server):
-    """Listens on a Unix socket: a firewall may block containers from this machine's ports."""
-
     address_family = socket.AF_UNIX
-
-    def __init__(self, path: str) -> None:
-        Path(path).unlink(missing_ok=True)
-        super().__init__(path, _QuietHandler)  # type: ignore[arg-type] # this family has a path as its address
-        Path(path).chmod(0o666)
-
-    def server_bind(self) -> None:
-        """Bind without the host name and port that a TCP server has."""
-        socketserver.TCPServer.server_bind(self)
-        self.server_name, self.server_port = "guard", 0
-        self.setup_environ()
-
-    def get_request(self) -> tuple[socket.socket, tuple[str, int]]:
-        """Clients of a Unix socket have no address."""
-        return self.socket.accept()[0], ("", 0)

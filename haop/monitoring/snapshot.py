@@ -1,14 +1,16 @@
-"""Collects the data for a scrape: the servers' current state, and expensive metrics that are at most a minute old."""
+"""Observes a cluster for metrics and notifications: the servers at once, expensive checks in the background."""
 
 import json
+import platform
 import threading
 import time
-from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import takewhile
+from typing import TypeAlias
 
 import psycopg
 
@@ -18,24 +20,32 @@ from haop.cluster import Cluster, certificate_expiry
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import DiskFacts
+from haop.model.finding import NOT_EXAMINED, Finding, Severity
 from haop.model.health import assess, health
 from haop.model.server import Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
+from haop.monitoring import messages, tracker
+from haop.monitoring.observation import Observation
 from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import observe, stats
 from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
-from haop.project import guard_hold
+from haop.project import Event, guard_hold
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
 
 _REFRESH_SECONDS, _STALE_SECONDS = 60.0, 300.0
-_FAILOVERS = {"failover": "operator", "guard failover": "guard"}  # actions of the audit trail
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_TROUBLED_SECONDS = 15.0  # between refreshes while there is a problem, so that a short one raises no alert
+_SOONEST_SECONDS = 2.0
+_FAILOVERS = {"failover", "guard failover"}  # actions of the audit trail
+# The persistent connections of the sampler hide these.
+_REFUSALS = {"connections-full", "refuses-haop"}
+
+Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
 
 
 class _ServerConnection:
@@ -76,6 +86,7 @@ class SlowMetrics:
     """Expensive metrics, refreshed once a minute; None or empty if unavailable."""
 
     assessment: Assessment  # all findings of `haop status`
+    topology: Topology  # when the refresh began
     backups: Health | None
     disks: Mapping[str, DiskFacts]  # per node; the last known values for a node that is down
     certificates: Mapping[str, datetime]  # the expiry time per server
@@ -91,34 +102,67 @@ class Snapshot:
     status: ClusterStatus
     vitals: Mapping[str, ServerStats]  # of the nodes that answer
     paused: bool  # whether an operator has paused the guard
-    failovers: Mapping[tuple[str, str], int]  # by initiator and outcome
-    failed_over_at: datetime | None
+    events: tuple[Event, ...]  # all failovers, and the other events that the notifier needs; oldest first
     drilled_at: datetime | None
     slow: SlowMetrics | None  # None before the first refresh, or if stale
 
     @property
-    def assessment(self) -> Assessment:
-        """Like `haop status`; findings that are not about replication are at most a minute old."""
+    def findings(self) -> tuple[Finding, ...]:
+        """Those of `haop status`. The ones that are not about replication are at most a minute old."""
         findings = assess(self.spec, self.status)
-        if not self.slow:
-            return Assessment(self.status, findings, health(self.status, findings), {})
-        cached = self.slow.assessment
-        known = assess(self.spec, cached.status)
-        findings += tuple(found for found in cached.findings if found not in known)
-        return Assessment(self.status, findings, health(self.status, findings), cached.sidecars)
+        if not (slow := self._current_slow):
+            return findings
+        cached = slow.assessment
+        if not any(finding.code == "no-primary" for finding in cached.findings):  # it may only refuse haop
+            findings = tuple(finding for finding in findings if finding.code != "no-primary")
+        replaced = [each for each in assess(self.spec, cached.status) if each.code not in _REFUSALS]
+        return (*findings, *(each for each in cached.findings if each not in replaced and each not in findings))
+
+    @property
+    def assessment(self) -> Assessment:
+        findings = tuple(sorted(self.findings, key=lambda finding: list(Severity).index(finding.severity)))
+        sidecars = self.slow.assessment.sidecars if self.slow else {}
+        return Assessment(self.status, findings, health(self.status, findings), sidecars)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every check has run against the present primary."""
+        slow = self._current_slow
+        has_gap = not slow or any(finding.code == NOT_EXAMINED for finding in slow.assessment.findings)
+        return self.status.primary is not None and not has_gap
+
+    @property
+    def failovers(self) -> list[Event]:
+        return [event for event in self.events if event.action in _FAILOVERS]
+
+    @property
+    def observation(self) -> Observation:
+        primary, now = self.status.primary, SYSTEM_CLOCK.now()
+        services = (*(node.name for node in self.spec.nodes), *self.spec.sidecars) if self.spec.hosts else ()
+        return Observation(
+            machine=", ".join(host.name for host in self.spec.hosts.machines) or platform.node(),
+            hosts={name: self.spec.host_of(name) for name in services},
+            findings=self.findings,
+            events=tuple(event for event in self.events if now - event.at < tracker.RECENT),
+            primary=primary.name if primary else None,
+            commits_wait=bool(
+                primary and primary.server.synchronous_standby_names and not primary.server.sync_standbys
+            ),
+            complete=self.is_complete,
+        )
+
+    @property
+    def _current_slow(self) -> SlowMetrics | None:
+        """None if a node has failed, returned or changed its role since the refresh."""
+        return self.slow if self.slow and self.slow.topology == _topology(self.status) else None
 
 
-@dataclass(slots=True)
-class _FailoverHistory:
-    """Failover counts from the audit trail, which is read incrementally."""
-
-    until: datetime = _EPOCH
-    failovers: Counter[tuple[str, str]] = field(default_factory=Counter)
-    last: datetime | None = None
+def _topology(observed: ClusterStatus) -> Topology:
+    return frozenset((node.name, node.server.role) for node in observed.reachable)
 
 
 class Sampler:
-    """Takes snapshots of one cluster, for one scrape at a time."""
+    """Takes snapshots of one cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -127,47 +171,74 @@ class Sampler:
             for node in cluster.project.spec.nodes
         }
         self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
-        self._history = _FailoverHistory()
+        self._events: dict[str, Event] = {}
+        self._newest_event: str | None = None
         self._slow: SlowMetrics | None = None
+        self._is_outdated = True  # an event may have changed the slow metrics
         self._refresh_started_at = -_REFRESH_SECONDS
         self._refreshed_at = time.monotonic()  # the last completed refresh
-        self._refresh_lock = threading.Lock()
+        self._snapshot_lock, self._refresh_lock = threading.Lock(), threading.Lock()
 
     def snapshot(self) -> Snapshot:
-        """Query all servers in parallel. The slow metrics are refreshed in the background, for the next scrape."""
-        vitals = dict[str, ServerStats]()
+        """Query all servers in parallel. The slow metrics are refreshed in the background, for a later snapshot."""
+        with self._snapshot_lock:
+            self._read_events()  # first, so that the message of a failover describes the time after it
+            vitals = dict[str, ServerStats]()
+            nodes = tuple(self._pool.map(lambda name: self._probe(name, vitals), self._connections))
+            observed = ClusterStatus(nodes, SYSTEM_CLOCK.now())
+            if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
+                self._slow = None  # for example because Docker does not answer
+            if self._refresh_is_due(topology := _topology(observed)):
+                self._is_outdated = False
+                # It may hang, as on a network disk.
+                threading.Thread(target=self.refresh_slow_metrics, args=(topology,), daemon=True).start()
+            return Snapshot(
+                spec=self._cluster.project.spec,
+                status=observed,
+                vitals=vitals,
+                paused=self._is_paused(),
+                events=tuple(self._events.values()),
+                drilled_at=self._cluster.project.last_drill_at(),
+                slow=self._slow,
+            )
 
-        def probe(name: str) -> NodeStatus:
-            endpoint = self._cluster.runtime.endpoint(name)
+    def events_after(self, known: str | None) -> Sequence[Event]:
+        """At least the events that were recorded after the one with that id; oldest first."""
+        return [*takewhile(lambda event: messages.event_id(event) != known, self._cluster.project.newest_events())][
+            ::-1
+        ]
+
+    def assessment(self) -> Assessment:
+        return status.observe(self._cluster)
+
+    def _probe(self, name: str, vitals: dict[str, ServerStats]) -> NodeStatus:
+        endpoint = self._cluster.runtime.endpoint(name)
+        try:
+            server, vitals[name] = self._connections[name].fetch()
+        except Unanswered as error:
             try:
-                server, vitals[name] = self._connections[name].fetch()
-            except Unanswered as error:
-                return Unreachable(
-                    name=name,
-                    endpoint=endpoint,
-                    service=self._cluster.runtime.state(name),
-                    reason=error.message,
-                    kind=error.kind,
-                    code=error.code,
-                )
-            return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
+                service = self._cluster.runtime.state(name)
+            except (HaopError, OSError) as problem:  # an outage must be reported without Docker, too
+                service = ServiceState(State.UNKNOWN, remark=str(problem))
+            return Unreachable(
+                name=name, endpoint=endpoint, service=service, reason=error.message, kind=error.kind, code=error.code
+            )
+        return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 
-        observed = ClusterStatus(tuple(self._pool.map(probe, self._connections)), SYSTEM_CLOCK.now())
-        self._read_audit_trail()
-        if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
-            self._slow = None  # stale, for example because Docker does not answer
-        if time.monotonic() - self._refresh_started_at >= scaled(_REFRESH_SECONDS) and not self._refresh_lock.locked():
-            threading.Thread(target=self.refresh_slow_metrics, daemon=True).start()  # may hang, as on a network disk
-        return Snapshot(
-            spec=self._cluster.project.spec,
-            status=observed,
-            vitals=vitals,
-            paused=guard_hold.paused(self._cluster.project) is not None,
-            failovers=self._history.failovers.copy(),
-            failed_over_at=self._history.last,
-            drilled_at=self._cluster.project.last_drill_at(),
-            slow=self._slow,
-        )
+    def _is_paused(self) -> bool:
+        """Patroni's pause is known only from its finding."""
+        if self._cluster.deployment.has_guard:
+            return guard_hold.paused(self._cluster.project) is not None
+        return bool(self._slow and any(each.code == "guard-paused" for each in self._slow.assessment.findings))
+
+    def _refresh_is_due(self, topology: Topology) -> bool:
+        if not self._slow or self._is_outdated or self._slow.topology != topology:
+            seconds = _SOONEST_SECONDS
+        elif any(finding.severity is not Severity.INFO for finding in self._slow.assessment.findings):
+            seconds = scaled(_TROUBLED_SECONDS)
+        else:
+            seconds = scaled(_REFRESH_SECONDS)
+        return time.monotonic() - self._refresh_started_at >= seconds and not self._refresh_lock.locked()
 
     def _service(self, name: str) -> ServiceState:
         """The state of a reachable node. Conditions that last until an operator acts come from the slow metrics."""
@@ -183,29 +254,24 @@ class Sampler:
         for connection in self._connections.values():
             connection.close()
 
-    def _read_audit_trail(self) -> None:
-        history = self._history
-        for event in self._cluster.project.events(history.until):
-            if event.at <= history.until:
-                continue
-            history.until, self._refresh_started_at = (
-                event.at,
-                -_REFRESH_SECONDS,
-            )  # the event may have changed the slow metrics
-            if initiator := _FAILOVERS.get(event.action):
-                history.failovers[initiator, event.outcome] += 1
-                history.last = event.at if event.outcome == "done" else history.last
+    def _read_events(self) -> None:
+        events = self.events_after(self._newest_event)
+        for event in events:
+            if messages.is_notified(event) or event.action in {*_FAILOVERS, tracker.DRILL_ACTION}:
+                self._events.setdefault(messages.event_id(event), event)
+        if events and (newest := messages.event_id(events[-1])) != self._newest_event:
+            self._newest_event, self._is_outdated = newest, True
 
-    def refresh_slow_metrics(self) -> None:
+    def refresh_slow_metrics(self, topology: Topology | None = None) -> None:
         """Refresh the slow metrics for the next snapshot."""
         with self._refresh_lock:
             self._refresh_started_at = time.monotonic()
             try:
-                found = status.observe(self._cluster)
-            except HaopError:  # Docker may be restarting: keep the previous values
+                found = self.assessment()
+            except (HaopError, OSError):  # Docker may be restarting: keep the previous values
                 return
             backups = self._slow.backups if self._slow else None
-            with suppress(HaopError):  # backups may be disabled; an unreachable service is a finding
+            with suppress(HaopError, OSError):  # backups may be disabled; an unreachable service is a finding
                 backups = backup.health(self._cluster)
             nodes = [node.name for node in found.status.reachable]
             before = self._slow.disks if self._slow else {}
@@ -213,6 +279,7 @@ class Sampler:
             expiries = certificate_expiry.examine(self._cluster)
             self._slow = SlowMetrics(
                 assessment=found,
+                topology=_topology(found.status) if topology is None else topology,
                 backups=backups,
                 pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),

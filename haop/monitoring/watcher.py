@@ -1,46 +1,30 @@
-"""Metrics over several hosts: the settings with which each host's watcher collects them."""
+"""Over several hosts: what the watcher of each host reports to the monitoring container."""
 
 from typing import Any
 
 from haop.backup.config import Archive
-from haop.etcd import https
-from haop.model.authentication import METRICS, derived_password
-from haop.model.config.hosts import WATCHER, HostSpec
-from haop.model.config.spec import ClusterSpec, Durability
-from haop.monitoring.config import WATCHER_OFFSET, Monitoring
-from haop.postgres.connection import query
-from haop.postgres.stats import checkpoints_query
+from haop.docker.examination import DATA_DIRECTORY
+from haop.model.config.hosts import HostSpec
+from haop.model.config.spec import ClusterSpec
+from haop.monitoring.config import service_name
+from haop.pooler.config import poolers
 from haop.project import Secrets
 
+DISK = "disk"
 
-def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """The settings of haop/agent/metrics.py, if there is a Prometheus."""
-    if not isinstance(monitoring := spec.sidecars.get(Monitoring.name), Monitoring):
+
+def settings(spec: ClusterSpec, host: HostSpec, _secrets: Secrets) -> dict[str, Any]:
+    """The settings of `haop.agent.reporter`, if a container reads the reports."""
+    if not service_name(spec):
         return {}
-    archive = spec.sidecars.get(Archive.name)
-    metrics: dict[str, Any] = {
-        "folder": f"/haop-metrics/{spec.name}/",
-        "nodes": {node.name: node.port for node in spec.nodes if spec.host_of(node.name) == host.name},
-        "query": _combined_query(
-            vitals="stats", checkpoints=checkpoints_query(spec.postgres), slots="slots", archiver="archiver"
-        ),
-        "archive": Archive.name if archive and spec.host_of(Archive.name) == host.name else None,
-        "scheduled": isinstance(archive, Archive) and bool(archive.times),
-    }
-    if spec.host_of(Monitoring.name) == host.name:
-        addresses = {node.name: spec.hosts.host(spec.host_of(node.name)).address for node in spec.nodes}
-        measured = [*addresses, *({Archive.name} & spec.sidecars.keys())]
-        metrics |= {
-            "port": monitoring.port + WATCHER_OFFSET,
-            "secret": derived_password(secrets.postgres_password, METRICS),
-            "rest": {node.name: f"https://{addresses[node.name]}:{https.port_of(node)}" for node in spec.nodes},
-            "watchers": {name: f"{WATCHER}{spec.host_of(name)}" for name in measured},
-            "sync": spec.durability is Durability.SYNC,
-        }
-    return {"metrics": metrics}
+    commands = {node.name: {DISK: ["sh", "-c", DATA_DIRECTORY]} for node in spec.nodes}
+    commands |= {name: {"pools": ["sh", "/etc/haop/pooler.sh", "pools"]} for name in poolers(spec.sidecars)}
+    if Archive.name in spec.sidecars:
+        commands[Archive.name] = {"health": ["sh", "/etc/haop/backup.sh", "health"]}
+    own = {name: each for name, each in commands.items() if spec.host_of(name) == host.name}
+    return {"report": {"host": host.name, "key": reports_prefix(spec) + host.name, "commands": own}}
 
 
-def _combined_query(**queries: str) -> str:
-    """One statement that returns a JSON object with the rows of each query; null for a query without rows."""
-    parts = (f"'{key}', (SELECT json_agg(r) FROM ({query(name)}) AS r)" for key, name in queries.items())  # noqa: S608
-    return f"SELECT json_build_object({', '.join(parts)})"
+def reports_prefix(spec: ClusterSpec) -> str:
+    """In etcd; not below Patroni's prefix, whose keys every Patroni holds in memory."""
+    return f"/haop-reports/{spec.name}/"

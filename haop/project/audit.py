@@ -16,7 +16,7 @@ from haop.system.clock import SYSTEM_CLOCK, Clock
 
 _RETENTION = timedelta(days=90)
 _SHARED_EVENTS = 20  # the number of newest events to copy: etcd may have been down when they happened
-_PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
+PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
 _SHARED_FIELDS = ("action", "outcome", "node", "duration_seconds", "detail")
 
 
@@ -134,7 +134,7 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, s
     spans = [
         (event.at - timedelta(seconds=event.duration_seconds or 0), event.at)
         for event in commands
-        if event.action.partition(" ")[0] in _PROMOTING_COMMANDS
+        if event.action.partition(" ")[0] in PROMOTING_COMMANDS
     ]
     former = None
     for timeline, position, _, *promotion in history:

@@ -13,7 +13,7 @@ from haop.report.redaction import HIDDEN, Redactor
 _NAMES = (
     "cluster.name", "cluster.runtime", "cluster.engine", "cluster.durability", "cluster.environment", "database.name",
     "database.owner", "nodes.name", "nodes.host", "nodes.volume", "hosts.name", "hosts.address", "etcd.hosts",
-    "etcd.version", "backup.repository", "backup.host", "monitoring.host", "local.bindir", "local.user",
+    "etcd.version", "backup.repository", "backup.host", "monitoring.host", "notify.host", "local.bindir", "local.user",
     "endpoint.service", "offsite.region", "compose.image", "offsite.image", "redis.image", "web.image",
 )  # fmt: skip
 # The tables and keys whose values stay, as far as `Redactor.text` allows.

@@ -138,7 +138,7 @@ def test_a_translation_follows_the_current_english_page(name: str) -> None:
 def test_no_file_names_an_unpublished_address_or_package() -> None:
     # tests/releases has what earlier releases wrote.
     files = [path for path in shellcheck.checked_in() if path != Path(__file__) and "releases" not in path.parts]
-    assert ROOT / "templates" / "monitoring" / "alerts.yml" in files
+    assert ROOT / "templates" / "monitoring" / "monitoring.sh.j2" in files
     found = {str(path): match[0] for path in files if (match := UNPUBLISHED.search(path.read_text(errors="replace")))}
     assert not found
 

@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -28,7 +29,7 @@ class Receiver:
                 if outer.broken:
                     outer.refused += 1
                 else:
-                    outer.messages.append(body)
+                    outer.messages.append({**body, "received": time.time()})
                 self.send_response(500 if outer.broken else 200)
                 self.end_headers()
 

@@ -3,19 +3,17 @@
 import json
 import shutil
 import subprocess
-import time
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import psutil
 import pytest
 
 from haop.cluster import Cluster
-from haop.errors import HaopError
-from haop.monitoring import prometheus
+from haop.monitoring.config import Monitoring
 from haop.operations.up import up
 from haop.project import load
 from haop.runtimes.local.processes import port_holder
@@ -27,15 +25,18 @@ from tests.support import Quiet
 
 
 @contextmanager
-def monitored(receiver: Receiver, tables: str = "", *, runtime: str = "compose", **options: Any) -> Iterator[Cluster]:
-    """A running cluster with `[monitoring]`, whose Prometheus has metrics."""
-    require_compose()
+def monitored(
+    receiver: Receiver, tables: str = "", *, runtime: str = "compose", table: str = "monitoring", **options: Any
+) -> Iterator[Cluster]:
+    """A running cluster with `[monitoring]` or `[notify]`. `tables` follows that table in haop.toml."""
+    if runtime != "local":
+        require_compose()
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime=runtime, guard=runtime == "compose", **options)
+        made = support.make_project(folder / "shop", runtime=runtime, guard=runtime != "hosts", **options)
         config = made.project.root / "haop.toml"
-        config.write_text(f"{config.read_text()}\n[monitoring]\nport = {support.free_ports(20)}\n{tables}")
+        port = f"port = {support.free_ports(20)}" if table == "monitoring" else ""
+        config.write_text(f"{config.read_text()}\n[{table}]\n{port}\n{tables}")
         with support.running(with_notify_urls(made, receiver.url)) as cluster:
-            await_scrape(cluster)
             yield cluster
 
 
@@ -51,20 +52,13 @@ def with_notify_urls(cluster: Cluster, *urls: str) -> Cluster:
 def change_notify_urls(cluster: Cluster, *urls: str) -> None:
     """Change the notification URLs of a running cluster."""
     up(with_notify_urls(cluster, *urls), Quiet(), lambda _: True)
-    await_scrape(cluster)
 
 
-def await_scrape(cluster: Cluster) -> None:
-    """Wait for a fresh scrape of the guard: Prometheus also keeps samples from before its restart."""
-    begun = time.time()
-
-    def has_scraped() -> bool:
-        try:
-            return bool(prometheus.query(cluster, f"haop_primaries == 1 and timestamp(haop_primaries) > {begun}"))
-        except HaopError:  # Prometheus is starting
-            return False
-
-    wait_until(has_scraped, deadline=60, pause=0.5, waiting_for="the guard's metrics in Prometheus")
+def own_series(cluster: Cluster, expression: str) -> list[dict[str, Any]]:
+    """The result of a query to the Prometheus of `[monitoring]`; empty while that starts."""
+    with suppress(OSError):
+        return series(cluster.project.spec.sidecars[Monitoring.name].port, expression)
+    return []
 
 
 @contextmanager

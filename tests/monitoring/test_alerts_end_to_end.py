@@ -1,144 +1,380 @@
-"""Every alert, provoked on a real cluster, reaches a webhook through Prometheus and Alertmanager."""
+"""Every alert, provoked on a real cluster, reaches a webhook once, with its text, and is resolved by the repair.
 
-import json
+The cluster runs a copy of haop whose limits of hours and gigabytes are lowered. Nothing else of it is changed.
+"""
+
+import itertools
+import os
 import re
-from collections.abc import Iterator
+import runpy
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
 from contextlib import ExitStack, contextmanager, suppress
-from pathlib import PurePosixPath
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
 
+import psycopg
 import pytest
 
-from haop.backup.config import Archive
 from haop.cluster import Cluster
-from haop.drills import alerts
-from haop.errors import HaopError
-from haop.monitoring import prometheus
-from haop.monitoring.config import Monitoring
-from haop.project import guard_hold
-from haop.project.audit import record
-from haop.runtimes.hosts.stack import packed
-from haop.system.waiting import wait_until
+from haop.drills import alerts as drills
+from haop.errors import DeadlineExceeded
+from haop.guard import process
+from haop.monitoring import channel
+from haop.monitoring.alerts import ALERTS
+from haop.pooler.config import poolers
+from haop.project import guard_hold, losses
+from haop.system.clock import scaled
+from haop.system.waiting import meanwhile, wait_until
 from tests import support
 from tests.backup.support import take_backup
-from tests.conftest import require_compose
+from tests.conftest import require
 from tests.guard.conftest import await_primary
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address, monitored
-from tests.monitoring.test_alerts import ALERTS, RULES
+from tests.pooler.support import pooler_table
 
-# Lower the thresholds that need hours or gigabytes; the rest of each rule stays unchanged.
+ROOT = Path(__file__).parents[2]
+LIMITS = "cluster/limits.py"
+# A healthy cluster stays below these.
 SOONER = {
-    r"for: \w+": "for: 1s", r"> 900 and": "> 1 and",
-    r"64 \* 1024 \* 1024": "1024",
-    r"2 \* 1024 \* 1024 \* 1024": "1024",
-    r"> 500e6": "> 10", r"26 \* 3600": "1", r"> 300$": "> 8", r"(21|3) \* 86400": "1e10", r"< 0\.[13]$": "< 1.1",
-    r"\) < 0 and": ") < 1e18 and",  # whether this machine's disk fills depends on all other tests
-}  # fmt: skip
-TABLES = """
-[pooler]
-port = {port}
+    "monitoring/alerts.py": {"_MINUTE": "4"},
+    LIMITS: {
+        "LONG_TRANSACTION_SECONDS": "10",
+        "SLOT_BYTES, SLOT_DISK_SHARE": "40 * 2**20, 0.25",
+        "DEADLOCKS, DEADLOCKS_SECONDS": "10, 60",
+        "FORCED_CHECKPOINTS, CHECKPOINTS_SECONDS": "10, 60",
+    },
+    "endpoint/findings.py": {"_RECENT": "timedelta(seconds=40)"},
+}
+# A healthy cluster exceeds these.
+EXCEEDED = {
+    LIMITS: {
+        "DISK_SHORT_SHARE, DISK_FILLING_SHARE": "1.1, 1.1",
+        "DISK_FILLING_SECONDS": "1e12",
+        "ID_AGE, ID_DANGER_AGE": "1, 10**9",
+        "CERTIFICATE_SOON, CERTIFICATE_DANGER": "timedelta(days=10**4), timedelta(days=3)",
+    },
+    "cluster/trends.py": {"_RATE_MIN_SECONDS, _RATE_STALE_SECONDS": "30, 300", "_RATE_WINDOWS_SECONDS": "(70,)"},
+    "backup/feature.py": {"_MAX_BACKUP_AGE": "timedelta(0)", "_MAX_ARCHIVE_DELAY": "timedelta(days=-1)"},
+}
+ENDING = {LIMITS: {"CERTIFICATE_SOON, CERTIFICATE_DANGER": "timedelta(days=10**4), timedelta(days=10**4)"}}
 
-[backup]
-repository = "{folder}"
-times = ["03:00"]
 
-[drills]
-every = "1d"
-"""
+@dataclass
+class Site:
+    cluster: Cluster
+    receiver: Receiver
+    code: Path
+    channel: str
+
+    def haop(self, *arguments):
+        argv = (sys.executable, "-P", "-m", "haop", "-C", self.cluster.project.root, *arguments)
+        environment = {**os.environ, "PYTHONPATH": str(self.code)}
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode in {0, 3}, done.stdout + done.stderr
+
+    def install(self, *changes):
+        """Run the cluster with a copy of haop that has these values."""
+        shutil.copytree(ROOT / "haop", self.code / "haop", dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.pyc"))
+        for name, values in (item for change in (SOONER, *changes) for item in change.items()):
+            file = self.code / "haop" / name
+            for constant, value in values.items():
+                text, count = re.subn(rf"(?m)^{constant} = .*", f"{constant} = {value}", file.read_text())
+                assert count == 1, constant
+                file.write_text(text)
+        self.haop("up", "--yes")
+
+    def sql(self, *statements):
+        for statement in statements:
+            support.sql(self.cluster, support.primary_of(self.cluster), statement)
+
+    def write_wal(self, megabytes):
+        self.sql(f"SELECT pg_logical_emit_message(true, 'test', repeat('x', {megabytes} * 1024 * 1024))")
+
+
+@pytest.fixture(scope="module", params=["notify-local", "monitoring-compose", "notify-hosts"])
+def site(request):
+    table, runtime = request.param.split("-")
+    address = docker_bridge_address() if runtime == "compose" else "127.0.0.1"
+    with Receiver(address).running() as receiver, support.folder() as folder, support.folder() as code:
+        for name in ("templates", "compose"):
+            (code / name).symlink_to(ROOT / name)
+        options = {
+            "postgres": require(15, runtime) if runtime == "local" else None,  # with TLS
+            "endpoint": runtime != "hosts",
+            "durability": "sync",
+            "parameters": {"archive_mode": "on", "archive_command": "true"},
+        }
+        tables = f'{pooler_table(runtime)}\n[backup]\nrepository = "{folder}"\ntimes = ["03:00"]\n'
+        with monitored(receiver, tables, runtime=runtime, table=table, **options) as cluster:
+            take_backup(cluster)
+            made = Site(cluster, receiver, code, request.param)
+            made.install()
+            yield made
+
+
+def drill(name):
+    return lambda site: drills.find(site.cluster, name).fault(site.cluster)
+
+
+@contextmanager
+def stopped(site, *names):
+    with guard_hold.hold(site.cluster.project, "test"):
+        for name in names:
+            site.cluster.runtime.stop(name)
+        yield
+    site.haop("up", "--yes")
+
+
+def no_node(site):
+    return stopped(site, support.standby_of(site.cluster), support.primary_of(site.cluster))
+
+
+@contextmanager
+def paused_guard(site):
+    site.haop("guard", "pause")
+    yield
+    site.haop("guard", "resume")
+
+
+@contextmanager
+def dead_guard(site):
+    process.stop(site.cluster.project)
+    yield
+    site.haop("up", "--yes")
+
+
+@contextmanager
+def paused_replay(site):
+    support.sql(site.cluster, standby := support.standby_of(site.cluster), "SELECT pg_wal_replay_pause()")
+    site.write_wal(20)
+    yield
+    support.sql(site.cluster, standby, "SELECT pg_wal_replay_resume()")
+
+
+@contextmanager
+def unused_slot(site):
+    site.sql("SELECT pg_create_physical_replication_slot('unused', true)")
+    site.write_wal(50)
+    yield
+    site.sql("SELECT pg_drop_replication_slot('unused')")
+
+
+@contextmanager
+def open_transaction(site):
+    with support.connect(site.cluster, support.primary_of(site.cluster), site.cluster.accounts.application) as session:
+        session.execute("BEGIN")
+        yield
+
+
+@contextmanager
+def failing_archive_command(site):
+    site.sql("ALTER SYSTEM SET archive_command = 'false'", "SELECT pg_reload_conf()")
+    site.write_wal(1)
+    site.sql("SELECT pg_switch_wal()")
+    yield
+    site.sql("ALTER SYSTEM RESET archive_command", "SELECT pg_reload_conf()")
+
+
+@contextmanager
+def locked_out(site):
+    site.sql("ALTER ROLE shop NOLOGIN")
+    yield
+    site.sql("ALTER ROLE shop LOGIN")
+
+
+def writes_to_standby(site):
+    standby, login = support.standby_of(site.cluster), site.cluster.accounts.application
+
+    def write():
+        with suppress(psycopg.errors.ReadOnlySqlTransaction), support.connect(site.cluster, standby, login) as session:
+            session.execute("CREATE TABLE orders ()")
+
+    return meanwhile(write, itertools.repeat(1.0), name="writes")
+
+
+def checkpoints(site):
+    return meanwhile(lambda: site.sql("CHECKPOINT"), itertools.repeat(1.0), name="checkpoints")
+
+
+@contextmanager
+def killed_endpoint(site):
+    site.cluster.runtime.kill("endpoint")
+    yield
+
+
+@contextmanager
+def exceeded(site, limits):
+    site.install(limits)
+    yield
+    site.install()
+
+
+@contextmanager
+def exceeded_while_the_disk_fills(site):
+    site.sql("CREATE TABLE filler (data text)", "ALTER TABLE filler ALTER data SET STORAGE EXTERNAL")
+    grow = "INSERT INTO filler VALUES (repeat('x', 3000000))"
+    with exceeded(site, EXCEEDED), meanwhile(lambda: site.sql(grow), itertools.repeat(1.0), name="filler"):
+        yield
+    site.sql("DROP TABLE filler")
+
+
+@contextmanager
+def overdue_drill(site):
+    config = site.cluster.project.root / "haop.toml"
+    before = config.read_text()
+    config.write_text(f'{before}\n[drills]\nevery = "1d"\n')
+    site.haop("up", "--yes")
+    yield
+    config.write_text(before)
+    site.haop("up", "--yes")
+
+
+@contextmanager
+def recorded_loss(site):
+    """Only the record: tests/guard/test_commits_lost.py has real losses."""
+    losses.add(site.cluster.project, losses.Loss(node="db1", timeline=1, begin=1, end=2, why="a test"))
+    yield
+    site.haop("acknowledge")
+
+
+@contextmanager
+def notify_test(site):
+    site.haop("notify", "test")
+    yield
+
+
+@contextmanager
+def killed_primary(site):
+    site.cluster.runtime.kill(old := support.primary_of(site.cluster))
+    await_primary(site.cluster, but=old)
+    yield
+    site.haop("up", "--yes")
+
+
+@contextmanager
+def promoted_by_hand(site):
+    with paused_guard(site):
+        old = support.primary_of(site.cluster)
+        support.sql(site.cluster, support.standby_of(site.cluster), "SELECT pg_promote()")
+        yield
+        site.haop("rejoin", old, "--yes")
+
+
+@dataclass
+class Row:
+    name: str
+    fault: Callable
+    titles: dict[str, str]  # for each alert, a pattern of its title
+    writes: str = "work"
+    without: tuple[str, ...] = ()  # channels that cannot have it
+
+
+ONE_MACHINE = ("notify-hosts",)
+TABLE = [
+    Row("test", notify_test, {"HaopAlertTest": "a test"}),
+    Row("no primary", no_node, {"HaopNoPrimary": "no node (answers|accepts writes)"}, "fail: there is no primary"),
+    Row(
+        "stopped standby",
+        lambda site: stopped(site, support.standby_of(site.cluster)),
+        {
+            "HaopStandbyNotStreaming": r"db\d does not answer",
+            "HaopSlotInactive": r"the replication slot of db\d is inactive",
+            "HaopSyncDegraded": "(no synchronous standby|durability is sync, but)",
+        },
+        "(work|wait for a synchronous standby)",
+    ),
+    Row("paused", paused_guard, {"HaopGuardPaused": "(the guard|Patroni) is paused"}),
+    Row("dead guard", dead_guard, {"HaopGuardAbsent": "no metrics"}, "unknown", ("notify-local", *ONE_MACHINE)),
+    Row("lag", paused_replay, {"HaopReplicationLag": r"db\d is .* behind the primary"}, without=ONE_MACHINE),
+    Row("slot", unused_slot, {"HaopSlotRetention": "the replication slot unused retains"}, without=ONE_MACHINE),
+    Row("transaction", open_transaction, {"HaopLongTransaction": r"a transaction on db\d has been open"}),
+    Row("archive_command", failing_archive_command, {"HaopArchiveFailing": "WAL archiving is stuck"}),
+    Row(
+        "connections",
+        drill("connections-full"),
+        {"HaopConnections": r"\d+ of \d+ connections", "HaopConnectionsFull": r"db\d is about to refuse new clients"},
+    ),
+    Row("deadlocks", drill("deadlocks"), {"HaopDeadlocks": r"\d+ deadlocks on db\d"}),
+    Row("checkpoints", checkpoints, {"HaopCheckpointsForced": r"\d+ checkpoints on db\d came early"}),
+    Row("locked out", locked_out, {"HaopFinding": "shop cannot connect to shop"}, "fail: "),
+    Row("standby", writes_to_standby, {"HaopWritesToStandby": "an application .*keeps writing to the standby"}),
+    Row(
+        "pooler",
+        lambda site: stopped(site, *poolers(site.cluster.project.spec.sidecars)),
+        {"HaopPoolerRefused": r"pooler\S* is stopped"},
+        "fail through pooler",
+    ),
+    Row(
+        "endpoint",
+        lambda site: stopped(site, "endpoint"),
+        {"HaopEndpointDown": "endpoint is stopped"},
+        "fail through endpoint",
+        ONE_MACHINE,
+    ),
+    Row("endpoint died", killed_endpoint, {"HaopEndpointRestarted": "the endpoint died"}, without=ONE_MACHINE),
+    Row(
+        "limits",
+        exceeded_while_the_disk_fills,
+        {
+            "HaopDiskFull": "the disk of .* is almost full",
+            "HaopDiskSoonFull": "the disk of .* is filling up: .* it is full in",
+            "HaopTransactionIdAge": "vacuum does not keep up",
+            "HaopCertificateExpiry": "the certificate of db1 ends",
+            "HaopBackupTooOld": "the newest .*backup",
+            "HaopArchiveBehind": "no WAL has arrived in the archive",
+        },
+    ),
+    Row("certificate", lambda site: exceeded(site, ENDING), {"HaopCertificateEnds": "the certificate of db1 ends"}),
+    Row("drill", overdue_drill, {"HaopDrillOverdue": "a drill is overdue"}, without=ONE_MACHINE),
+    Row("loss", recorded_loss, {"HaopCommitsLost": ".*the commits in .* of WAL of db1"}, without=ONE_MACHINE),
+    Row("failover", killed_primary, {"HaopFailoverHappened": r"db\d is the primary now"}, "(work|wait)"),
+    Row("split", promoted_by_hand, {"HaopTwoPrimaries": "more than one node"}, "go to more than one node", ONE_MACHINE),
+]
+
+
+@pytest.mark.quick
+def test_table_has_every_alert():
+    assert sorted(name for row in TABLE for name in row.titles) == sorted(alert.name for alert in ALERTS)
 
 
 @pytest.mark.matrix_only
-def test_every_alert_reaches_a_webhook() -> None:
-    require_compose()
-    with Receiver(docker_bridge_address()).running() as receiver, support.folder() as folder, ExitStack() as until:
-        tables = TABLES.format(port=support.free_ports(1), folder=folder)
-        settings = {"archive_mode": "on", "archive_command": "true"}
-        shop = until.enter_context(monitored(receiver, tables, durability="sync", parameters=settings))
-        take_backup(shop)
-        lower_thresholds(shop)
-        for provoke in (drill_alerts, failover_alerts, operator_mistakes, two_primaries):
-            until.enter_context(provoke(shop))
-        wait_until(lambda: delivered_alerts(shop) >= {*ALERTS}, deadline=240, pause=1, waiting_for="all alerts")
+@pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
+def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
+    if site.channel in row.without:
+        pytest.skip("this deployment or channel cannot have that fault, or repairs it at once")
+    wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
+    name, before = site.cluster.project.spec.name, len(site.receiver.messages)
+    alerts = runpy.run_path(str(site.code / "haop/monitoring/alerts.py"))["BY_NAME"]
 
+    def sent(alert, prefix=""):
+        pattern = f"{name}: {prefix}{row.titles[alert]}"
+        titles = ((each, each["title"]) for each in site.receiver.messages[before:])
+        return [each for each, title in titles if re.match(pattern, title) and (prefix or "solved: " not in title)]
 
-def lower_thresholds(shop: Cluster) -> None:
-    """Reload the rules with thresholds of seconds instead of hours."""
-    text, containers = RULES.read_text(), support.containers(shop).stack.containers
-    for long, short in SOONER.items():
-        text, count = re.subn(long, short, text, flags=re.MULTILINE)
-        assert count, long
-    containers.files.put(Monitoring.name, PurePosixPath("/opt/haop"), packed({RULES.name: text}, 0, 0o444))
-    reload = 'for i in /proc/[0-9]*; do if grep -qx prometheus "$i/comm"; then kill -HUP "${i#/proc/}"; fi; done'
-    containers.execute(Monitoring.name, "sh", "-c", reload, user="9090")
+    def await_all(names, prefix=""):
+        with suppress(DeadlineExceeded):
+            wait_until(lambda: all(sent(each, prefix) for each in names), deadline=180, waiting_for="the messages")
+        assert not [each for each in names if not sent(each, prefix)], site.receiver.titles()[before:]
 
-
-def delivered_alerts(shop: Cluster) -> set[str]:
-    """The alerts that the webhook has accepted."""
-    found = set()
-    for line in shop.runtime.logs([Monitoring.name]):
-        with suppress(ValueError):
-            sent = json.loads(line.message.partition("\n")[0].removeprefix("haop: "))
-            found |= {sent["alert"]} if any(sent["receivers"].values()) else set()
-    return found
-
-
-@contextmanager
-def drill_alerts(shop: Cluster) -> Iterator[None]:
-    """Provoke the alerts that `haop drill alert` can provoke."""
-    for each in (*alerts.ALERT_DRILLS, alerts.TEST):
-        with prometheus.marked_as_drill(shop, each.name), each.fault(shop):
-            # The guard refreshes expensive metrics after each event, otherwise once a minute.
-            record(shop.project, "test", each.name)
-            wait_until(lambda: each.alert in delivered_alerts(shop), deadline=120, pause=0.5, waiting_for=each.alert)  # noqa: B023
-    yield
-
-
-@contextmanager
-def failover_alerts(shop: Cluster) -> Iterator[None]:
-    """Provoke a failover."""
-    wait_until(lambda: shop.engine.observe().streams(support.standby_of(shop)), deadline=90, waiting_for="the standby")
-    old = support.primary_of(shop)
-    shop.runtime.kill(old)
-    await_primary(shop, but=old)
-    wait_until(lambda: shop.engine.observe().streams(old), deadline=90, waiting_for=f"{old} to stream")
-    yield
-
-
-@contextmanager
-def operator_mistakes(shop: Cluster) -> Iterator[None]:
-    """Provoke the alerts for an operator's mistakes and omissions, all at once."""
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    guard_hold.pause(shop.project, None, "a test")
-    with support.connect(shop, primary, shop.accounts.application) as idle_session:
-        idle_session.execute("BEGIN")
-        signal_replay(shop, standby, "STOP")
-        for statement in (
-            "SELECT pg_create_physical_replication_slot('left', true)",
-            "ALTER SYSTEM SET archive_command = 'false'",
-            "SELECT pg_reload_conf()",
-            "SELECT pg_logical_emit_message(false, 'test', repeat('x', 10000))",
-            "SELECT pg_switch_wal()",
-            "CHECKPOINT",
-            "ALTER ROLE shop NOLOGIN",
-        ):
-            support.sql(shop, primary, statement)
-        shop.runtime.pause(Archive.name)
-        yield
-        with suppress(HaopError):
-            shop.runtime.resume(Archive.name)
-
-
-@contextmanager
-def two_primaries(shop: Cluster) -> Iterator[None]:
-    """Promote a standby by hand while the guard is paused."""
-    others = {*ALERTS} - {"HaopTwoPrimaries"}
-    wait_until(lambda: delivered_alerts(shop) >= others, deadline=200, pause=1, waiting_for="the others")
-    signal_replay(shop, standby := support.standby_of(shop), "CONT")
-    support.sql(shop, standby, "SELECT pg_promote()")
-    yield
-
-
-def signal_replay(shop: Cluster, standby: str, name: str) -> None:
-    """Signal the startup process: a replay that an operator has paused does not count as lag."""
-    script = f'for i in /proc/[0-9]*; do if grep -aq "[s]tartup" $i/cmdline; then kill -{name} ${{i#/proc/}}; fi; done'
-    support.containers(shop).stack.containers.execute(standby, "sh", "-c", script)
+    with ExitStack() as repair:
+        fault = row.fault(site)
+        fault.__enter__()
+        repair.callback(fault.__exit__, None, None, None)  # also after a failure: the rows share the cluster
+        await_all(row.titles)
+        if row.name not in {"deadlocks", "endpoint died"}:  # these end by themselves
+            assert not [each for each in row.titles if sent(each, "solved: ")]
+    await_all([each for each in row.titles if alerts[each].selectors], "solved: ")
+    for alert in row.titles:
+        (message,) = sent(alert)
+        head, *lines = message["message"].splitlines()
+        fields = dict(line.split(": ", 1) for line in lines)
+        assert {"What", "Writes", "Lost", "Do"} <= fields.keys()
+        assert re.match(row.writes, fields["Writes"]), message
+        since = re.fullmatch(rf"Cluster {name} on \S.*, (.*) UTC", head)[1]
+        waited = message["received"] - datetime.fromisoformat(since).replace(tzinfo=UTC).timestamp()
+        assert waited >= scaled(alerts[alert].seconds)

@@ -8,13 +8,11 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.guard import process
-from haop.monitoring import prometheus
 from haop.monitoring.config import Monitoring
-from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import await_scrape, change_notify_urls, docker_bridge_address, monitored
+from tests.monitoring.support import change_notify_urls, docker_bridge_address, monitored
 
 
 @pytest.fixture(scope="module")
@@ -41,8 +39,8 @@ def test_no_primary_alert_and_its_resolution_are_delivered(haop: Haop, shop: Clu
     code, result = run_alert_drill(haop, shop, "no-primary", "--yes")
     assert (code, result["word"]) == (0, "passed"), result
     name = shop.project.spec.name
-    assert f"{name}: drill: No node accepts writes" in receiver.titles()
-    assert f"{name}: drill: no longer seen: No node accepts writes" in receiver.titles()
+    assert f"{name}: drill: no node accepts writes" in receiver.titles()
+    assert f"{name}: drill: solved: no node accepts writes" in receiver.titles()
     print(f"told after {result['told_seconds']:.1f} s")
     assert result["told_seconds"] < 60
     assert support.primary_of(shop) == before
@@ -63,27 +61,14 @@ def test_failed_receiver_is_reported(haop: Haop, shop: Cluster, receiver: Receiv
     assert (code, result["receivers"]) == (3, {"json (address 1)": False}), result
 
 
-def test_failed_receiver_is_retried(shop: Cluster, receiver: Receiver) -> None:
-    with Receiver(docker_bridge_address()).running() as late:
-        late.broken = True
-        change_notify_urls(shop, receiver.url, late.url)
-        with prometheus.marked_as_drill(shop, prometheus.TEST):
-            wait_until(lambda: late.refused, deadline=60, waiting_for="the first attempt")
-            late.broken = False
-            wait_until(late.titles, deadline=60, waiting_for="the second attempt")
-        assert "drill:" not in late.titles()[0], "this drill has not said that it causes that alert"
-    change_notify_urls(shop, receiver.url)
-
-
-def test_dead_alertmanager_and_dead_guard_are_reported(haop: Haop, shop: Cluster) -> None:
-    found = "for i in /proc/[0-9]*; do grep -q ^prometheus-aler $i/comm && kill -STOP ${i#/proc/}; done; true"
-    support.containers(shop).stack.containers.execute(Monitoring.name, "sh", "-c", found, user="9090")
+def test_frozen_notifier_and_dead_guard_are_reported(haop: Haop, shop: Cluster) -> None:
+    found = "for i in /proc/[0-9]*; do grep -q ^python $i/comm && kill -STOP ${i#/proc/}; done; true"
+    shop.runtime.containers(Monitoring.name).execute(Monitoring.name, "sh", "-c", found, user="9090")
     code, result = run_alert_drill(haop, shop, "--heartbeat")
     assert (code, result["word"]) == (3, "missed"), result
-    assert "Alertmanager sends nothing" in result["reason"]
+    assert "the notifier has not sent the test" in result["reason"]
     shop.runtime.kill(Monitoring.name)
     shop.runtime.start(shop.services()[Monitoring.name])
-    await_scrape(shop)
     process.stop(shop.project)
     code, result = run_alert_drill(haop, shop, "--heartbeat")
     assert (code, result["word"]) == (5, "inconclusive"), result

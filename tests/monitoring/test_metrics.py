@@ -105,8 +105,8 @@ def assert_every_expression_has_a_series(shop: Cluster) -> None:
     """Query a real Prometheus for the expressions of the alerts, the dashboard and the documentation."""
     wanted = {panel.expression for line in ROWS for panel in line} | {metric.name for metric in METRICS}
     wanted |= {name for rule in ALERTS.values() for name in re.findall(r"haop_\w+", rule["expr"])}
-    # haop_finding exists only during a problem; haop_alert_test only with [monitoring], which the drill tests.
-    wanted -= {"haop_finding", "haop_alert_test", *unavailable_metrics(shop)}
+    # haop_finding exists only during a problem.
+    wanted -= {"haop_finding", *unavailable_metrics(shop)}
     with prometheus_of(shop) as port:
 
         def missing() -> set[str]:

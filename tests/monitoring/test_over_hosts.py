@@ -1,7 +1,6 @@
-"""Prometheus with Patroni: the same alerts and the same alert drill, with metrics from the watchers."""
+"""`[monitoring]` with Patroni: the same metrics and the same alert drill as on one machine."""
 
 import json
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -9,25 +8,16 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
-from haop.monitoring import prometheus
-from haop.monitoring.metrics import ROWS
+from haop.monitoring.metrics import METRICS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take_backup
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import monitored
-from tests.monitoring.test_alerts import ALERTS
+from tests.monitoring.support import monitored, own_series
 
-# Metrics that no watcher has (commands run on the operators' machines, and certificates last for ten years), and
-# metrics that exist only after a failover.
-UNKNOWN = {
-    "haop_finding",
-    "haop_certificate_expiry_timestamp_seconds",
-    "haop_last_failover_timestamp_seconds",
-    "haop_last_drill_timestamp_seconds",
-    "haop_replication_lag_seconds",
-}
+# These exist only after a failover, with a pooler or with a finding; the reports of drills are on other machines.
+ABSENT = ("haop_last_failover", "haop_pooler", "haop_finding", "haop_last_drill")
 
 
 @pytest.fixture(scope="module")
@@ -47,13 +37,12 @@ def shop(receiver: Receiver) -> Iterator[Cluster]:
             yield cluster
 
 
-def test_every_expression_has_a_series(shop: Cluster) -> None:
-    expressions = {panel.expression for line in ROWS for panel in line} | {rule["expr"] for rule in ALERTS.values()}
-    wanted = {name for expression in expressions for name in re.findall(r"haop_\w+", expression)} - UNKNOWN
+def test_every_metric_has_a_series(shop: Cluster) -> None:
+    wanted = {metric.name for metric in METRICS if not metric.name.startswith(ABSENT)}
     wanted |= {"pg_up == 1", "pg_stat_database_xact_commit"}
 
     def missing() -> set[str]:
-        return {expression for expression in wanted if not prometheus.query(shop, expression)}
+        return {expression for expression in wanted if not own_series(shop, expression)}
 
     with suppress(DeadlineExceeded):
         wait_until(lambda: not missing(), deadline=90, pause=5, waiting_for="a series for each expression")
@@ -65,7 +54,7 @@ def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop:
     (test, result) = json.loads(done.out)["alerts"]
     assert (done.code, test["word"], result["word"]) == (0, "passed", "passed"), done.out
     standby = support.standby_of(shop)
-    assert f"{shop.project.spec.name}: drill: {standby} does not receive what the primary writes" in receiver.titles()
+    assert [title for title in receiver.titles() if title.startswith(f"{shop.project.spec.name}: drill: {standby} ")]
 
 
 def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
@@ -73,7 +62,10 @@ def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
 
 
-def test_switchover_is_notified(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+def test_failover_is_notified_but_switchover_is_not(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
+    first = support.primary_of(shop)
     assert haop("-C", str(shop.project.root), "switchover", "--yes").code == 0
-    title = f"{shop.project.spec.name}: A standby has replaced the primary; see haop events"
+    shop.runtime.kill(support.primary_of(shop))
+    title = f"{shop.project.spec.name}: {first} is the primary now"
     wait_until(lambda: title in receiver.titles(), deadline=90, waiting_for="the message")
+    assert [each for each in receiver.titles() if each.endswith("is the primary now")] == [title]

@@ -218,7 +218,8 @@ def metrics() -> Iterator[str]:
     for name, labels in found:
         yield name
         yield from (f"{name}{{{label}}}" for label in labels)
-    for rules in (ROOT / "templates").rglob("alerts.yml"):
+    yield from (f"alert {call.args[0].value}" for function, call in CALLS if function == "Alert")
+    for rules in (ROOT / "templates").rglob("alerts.yml"):  # in the releases
         yield from (f"alert {name}" for name in re.findall(r"- alert: (\w+)", rules.read_text()))
 
 

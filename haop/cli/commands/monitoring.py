@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from haop.cli.options import load_project, open_cluster, warn_of_variables
+from haop.cli.options import open_cluster, warn_of_variables
 
 notify_app = typer.Typer(
     no_args_is_help=True,
@@ -36,16 +36,15 @@ def metrics(
     """
     from haop.cli.output.console import OUT
     from haop.errors import Refused
+    from haop.monitoring import alerts, server
     from haop.monitoring import metrics as definitions
-    from haop.monitoring import server
-    from haop.system.files import shipped
 
     if rules and dashboard:
         raise Refused("--rules and --dashboard are two files", hint="omit one of them")
     if dashboard:
         text = f"{json.dumps(definitions.dashboard(), indent=2)}\n"
     elif rules:
-        text = (shipped("templates") / "monitoring/alerts.yml").read_text(encoding="utf-8")
+        text = alerts.rules()
     else:
         text = server.text(open_cluster(ctx))
     OUT.print(text, end="", soft_wrap=True, highlight=False, markup=False)
@@ -58,7 +57,10 @@ def group() -> None:
 
 @notify_app.command()
 def test(ctx: typer.Context) -> None:
-    """Send a message to every address in .env.
+    """Send a message to every address in .env, the way that a real alert goes.
+
+    The guard or the monitoring container sends it. If that does not run with this .env, the command sends the message
+    itself, and says so.
 
     \b
     Exit codes: 0 sent, 1 an address failed, 2 there is none, or haop.toml asks for no messages.
@@ -67,29 +69,24 @@ def test(ctx: typer.Context) -> None:
     Examples:
       haop notify test
     """
-    from haop.cli.output.console import OUT
-    from haop.errors import HaopError, Refused
+    from haop.cli.output.console import ERR, OUT
+    from haop.errors import HaopError
     from haop.model.config.sections import EXAMPLES
-    from haop.monitoring import notifications
-    from haop.monitoring.config import Monitoring
-    from haop.monitoring.notifications import Notification, NotifyType
+    from haop.monitoring import channel
 
-    project = load_project(ctx)
-    name = project.spec.name
-    notification = Notification(
-        f"{name}: a test",
-        "This address works: it gets a message after a failover, and when there is a problem.",
-        NotifyType.SUCCESS,
-    )
-    warn_of_variables(project)
-    urls = notifications.addresses(project.secrets().values)
-    if not project.spec.notify and Monitoring.name not in project.spec.sidecars:
-        hint = "add [notify] to haop.toml (over several hosts: [monitoring]), then haop up"
-        raise Refused("notifications are disabled: a failover would not be reported", hint=hint)
-    results = [notifications.send(number, url, notification) for number, url in enumerate(urls, start=1)]
-    for address, received in results:
-        OUT.print(f"{'sent' if received else 'not sent'} to {address}", highlight=False, markup=False, soft_wrap=True)
-    if not all(received for _, received in results):
-        raise HaopError(
-            "a notification was not delivered", hint=f"check it, and whether this machine reaches it; {EXAMPLES}"
+    cluster = open_cluster(ctx)
+    warn_of_variables(cluster.project)
+    channel.require_configured(cluster)
+    if obstacle := channel.obstacle(cluster):
+        receivers = channel.send_test_directly(cluster)
+        warning = (
+            f"warning: this tests only the addresses, not the way of an alert: {obstacle}. Run haop up, and repeat"
         )
+        ERR.print(warning, highlight=False, markup=False, soft_wrap=True)
+    else:
+        receivers = channel.send_test(cluster)
+    for name, accepted in receivers.items():
+        OUT.print(f"{'sent' if accepted else 'not sent'} to {name}", highlight=False, markup=False, soft_wrap=True)
+    if not all(receivers.values()):
+        hint = f"check the address, and whether it can be reached from where alerts are sent; {EXAMPLES}"
+        raise HaopError("a notification was not delivered", hint=hint)

@@ -33,11 +33,11 @@ def alert(
 
     First sends a test alert, which breaks nothing. If that arrives, breaks something until its alert reaches the
     addresses of NOTIFY_URLS, repairs it, and waits until the alert is resolved. The messages begin with "drill:".
-    Needs [monitoring] in haop.toml.
+    Needs [notify] or [monitoring] in haop.toml.
 
     \b
     no-primary             freezes the primary: clients cannot write for about 25 s
-    guard-absent           Prometheus gets no metrics
+    guard-absent           the notifier gets no metrics; not with [notify] on one machine
     standby-not-streaming  freezes a standby
     sync-degraded          freezes all standbys; only with durability sync
     connections-full       takes almost all connections of the primary
@@ -109,16 +109,11 @@ def _exit(results: "Sequence[AlertResult]") -> None:
 def _chosen(cluster: "Cluster", names: list[str], *, heartbeat: bool) -> "tuple[AlertDrill, ...]":
     from haop.drills import alerts
     from haop.errors import Refused
-    from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
-    from haop.monitoring.config import Monitoring
+    from haop.monitoring import channel
 
     if heartbeat and names:
         raise Refused("--heartbeat breaks nothing, so no alert can be chosen", hint="omit one of them")
-    if Monitoring.name not in cluster.project.spec.sidecars:
-        hint = "add [monitoring] to haop.toml, then haop up; for [notify]: haop notify test"
-        raise Refused("this cluster has no alerts of its own", hint=hint)
-    if not cluster.secrets.values.get(NOTIFY_URLS, "").split():
-        raise Refused(f"no notification address: set {NOTIFY_URLS} in .env", hint=EXAMPLES)
+    channel.require_configured(cluster)
     if heartbeat:
         return ()
     return tuple(alerts.find(cluster, name) for name in dict.fromkeys(names)) or alerts.supported(cluster)

@@ -26,7 +26,7 @@ _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_AGENT = ("__init__.py", "fault.py", "metrics.py", "rewind.py", "watcher.py")  # the files of haop/agent/ in the image
+_AGENT = ("__init__.py", "fault.py", "reporter.py", "rewind.py", "watcher.py")  # the files of haop/agent/ in the image
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {

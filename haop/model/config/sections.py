@@ -117,13 +117,14 @@ class GuardSpec:
         return spec
 
 
-def notifies(top: Table) -> bool:
-    """Whether `haop.toml` has `[notify]`, a table without keys.
+def notifies(top: Table, *, has_keys: bool) -> bool:
+    """Whether `haop.toml` has `[notify]`. It has keys only over several hosts, where it is a sidecar.
 
     Raises:
         SpecError: the table has a key, or [monitoring] is there, too.
     """
-    top.table("notify", required=False).close()
+    if not has_keys:
+        top.table("notify", required=False).close()
     if "notify" in top.values and "monitoring" in top.values:
         raise SpecError("notify", "[monitoring] sends the messages; remove one of both")
     return "notify" in top.values

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
 from haop.model.config.endpoint import ProxySpec
@@ -26,6 +26,8 @@ class SidecarContext:
     secrets: Mapping[str, str] = field(repr=False)  # the keys of `.env`, with their values
     authority: str  # the certificate that clients trust, as PEM; "" if the servers have no TLS
     require_tls: bool
+    config: Path  # haop.toml
+    tls: Path  # the folder of the certificates
     # The certificate and key for a name, as PEM.
     certify: Callable[[str], tuple[str, str]] = field(repr=False)
 

@@ -113,7 +113,7 @@ class ClusterSpec:
     drill_every_seconds: float = 0.0  # the intended interval between drills; 0: none
     parameters: Mapping[str, str]
     guard: GuardSpec = field(default_factory=GuardSpec)
-    notify: bool = False  # whether the guard sends notifications
+    notify: bool = False  # whether haop.toml has [notify]
     compatibility: Compatibility = field(default_factory=Compatibility)
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
@@ -143,9 +143,9 @@ class ClusterSpec:
 
     @property
     def watched_hosts(self) -> tuple[str, ...]:
-        """The hosts with a watcher: those of the nodes, and of the services that it measures for `[monitoring]`."""
-        measured = sorted({"monitoring", "backup"} & self.sidecars.keys()) if "monitoring" in self.sidecars else []
-        watched = (*(node.name for node in self.nodes), *measured) if self.hosts and self.hosts.watch else ()
+        """The hosts with a watcher: those of the nodes; of all sidecars, too, if one of them reads the reports."""
+        reported = self.sidecars if any(sidecar.scrapes for sidecar in self.sidecars.values()) else ()
+        watched = (*(node.name for node in self.nodes), *reported) if self.hosts and self.hosts.watch else ()
         return tuple(dict.fromkeys(map(self.host_of, watched)))
 
     @property
@@ -217,7 +217,7 @@ class ClusterSpec:
             drill_every_seconds=drills.duration("every", 0.0),
             parameters=parameters_from(postgres.table("parameters", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
-            notify=notifies(top),
+            notify=notifies(top, has_keys=bool(hosts_spec)),
             compatibility=Compatibility.from_table(top.table("compatibility", required=False)),
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
@@ -279,7 +279,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
                 found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
             elif parsed:
                 found[kind.name] = parsed
-        elif given and table not in {PAGES, ENDPOINT}:
+        elif given and table not in {PAGES, ENDPOINT, "notify"}:
             raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
     return found
 
@@ -299,8 +299,6 @@ def _check_engine(engine: str, runtime: str) -> None:
 
 def _check_notifier(spec: ClusterSpec) -> None:
     """[notify] and [monitoring] need the guard or the watcher."""
-    if spec.hosts and spec.notify:
-        raise SpecError("notify", "over several hosts [monitoring] sends the messages; write that instead")
     watches, key = (spec.hosts.watch, "patroni.watch") if spec.hosts else (spec.guard.enabled, "guard.enabled")
     watcher = "watcher" if spec.hosts else "guard"
     for table, given in (("notify", spec.notify), ("monitoring", "monitoring" in spec.sidecars)):

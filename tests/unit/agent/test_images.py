@@ -1,4 +1,4 @@
-"""Each image gets the modules of haop/agent/ that it needs; the images have no other part of haop."""
+"""The Patroni image gets the modules of haop/agent/ that it needs, and no other part of haop."""
 
 import re
 import subprocess
@@ -22,11 +22,10 @@ def stack():
         return Cluster.of(load(root)).stack()
 
 
-@pytest.mark.parametrize("image", ["patroni", "monitoring"])
-def test_dockerfile_copies_the_rendered_modules_and_they_import_only_each_other(stack, image):
-    dockerfile = stack[f"{image}/Dockerfile"]
+def test_dockerfile_copies_the_rendered_modules_and_they_import_only_each_other(stack):
+    dockerfile = stack["patroni/Dockerfile"]
     copied = re.findall(r" agent/(\w+)\.py", dockerfile)
-    rendered = {Path(name).stem: text for name, text in stack.items() if name.startswith(f"{image}/agent/")}
+    rendered = {Path(name).stem: text for name, text in stack.items() if name.startswith("patroni/agent/")}
     assert sorted(copied) == sorted(rendered)
     for text in rendered.values():
         for module, names in re.findall(r"(?m)^ *(?:from|import) (haop\S*)(?: import (.*))?", text):

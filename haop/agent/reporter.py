@@ -1,0 +1,75 @@
+"""Makes the report that the watcher stores in etcd, of what only this host's Docker knows.
+
+That is the state of its containers, and the output of fixed commands. The reporter interprets nothing: the monitoring
+container makes findings and metrics of the reports (`haop.monitoring.hosts`).
+"""
+
+import re
+import time
+from collections.abc import Collection, Mapping
+from typing import Any, TypedDict
+
+import docker
+from docker.models.containers import Container
+
+INTERVAL_SECONDS, COMMAND_SECONDS, LOG_SECONDS = 5, 30, 30
+STATE_KEYS = ("Running", "Paused", "Restarting", "OOMKilled", "FinishedAt", "ExitCode", "Error")
+READ_ONLY_ERROR = re.compile(r"\S+ \S+ \S+ \[\d+\] 25006 .*\tERROR: ")  # by haop's log_line_prefix
+
+
+class Settings(TypedDict):
+    """The key `report` of watch.json."""
+
+    host: str
+    key: str
+    commands: dict[str, dict[str, list[str]]]  # by service and name
+
+
+class Reporter:
+    """Makes the reports of one host."""
+
+    def __init__(self, settings: Settings, nodes: Collection[str]) -> None:
+        self.settings = settings
+        self.nodes = nodes
+        self.outputs: dict[str, dict[str, str | None]] = {}
+        self.executed_at: dict[str, float] = {}
+
+    def report(self, containers: Mapping[str, Container]) -> dict[str, Any]:
+        """The report about the containers of these services. `at` makes it differ from the last one."""
+        running = {name: each for name, each in containers.items() if each.attrs["State"]["Status"] == "running"}
+        for service, commands in self.settings["commands"].items():
+            if service not in running:
+                self.outputs.pop(service, None)
+            elif service not in self.outputs or time.monotonic() - self.executed_at[service] >= COMMAND_SECONDS:
+                self.outputs[service] = {name: execute(running[service], argv) for name, argv in commands.items()}
+                self.executed_at[service] = time.monotonic()
+        return {
+            "host": self.settings["host"],
+            "at": time.time(),
+            "containers": {name: state(each) for name, each in containers.items()},
+            "outputs": self.outputs,
+            "read_only_errors": {name: read_only_errors(running[name]) for name in self.nodes if name in running},
+        }
+
+
+def state(container: Container) -> dict[str, Any]:
+    return {"Image": container.attrs["Config"]["Image"], **{key: container.attrs["State"][key] for key in STATE_KEYS}}
+
+
+def execute(container: Container, argv: list[str]) -> str | None:
+    """The standard output of a command, as the service's user; None if it fails."""
+    try:
+        code, output = container.exec_run(
+            ["timeout", "10", *argv], user=container.attrs["Config"]["User"] or "postgres", stderr=False
+        )
+    except docker.errors.APIError:  # it has just stopped
+        return None
+    assert isinstance(output, bytes), "only a stream is an iterator"
+    return None if code else output.decode(errors="replace")
+
+
+def read_only_errors(container: Container) -> list[str]:
+    """The first and the last errors of writes on a standby. Not their statements, which may contain anything."""
+    lines = container.logs(since=int(time.time()) - LOG_SECONDS, tail=2000).decode(errors="replace").splitlines()
+    errors = [line for line in lines if READ_ONLY_ERROR.match(line)]
+    return errors if len(errors) <= 20 else errors[:10] + errors[-10:]

@@ -1,0 +1,150 @@
+"""The program of the monitoring container: the notifier, and with `[monitoring]` Prometheus and the exporters.
+
+On one machine it reads metrics and observations from the guard, through a Unix socket in a mounted folder: a firewall
+may block containers from the ports of their own machine. Over several hosts it observes the cluster itself.
+"""
+
+import http.client
+import json
+import logging
+import os
+import socket
+import sys
+import threading
+from collections.abc import Iterable
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+from typing import Protocol
+
+from haop.errors import ConnectionFailed
+from haop.monitoring import alerts, delivery, server
+from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE
+from haop.monitoring.notifier import Notifier, start_supervised
+from haop.monitoring.observation import Observation
+from haop.system import programs
+from haop.system.clock import SYSTEM_CLOCK
+
+_LOG = logging.getLogger(__name__)
+_SECRETS, _STATE = Path("/run/secrets"), Path("/data/haop")
+_TEMPORARY = Path("/dev/shm")  # noqa: S108 - private to the container
+_SOCKET = Path("/guard/socket")
+_STARTING = timedelta(minutes=1)  # events of this time before the very first start are notified
+
+
+class _Source(Protocol):
+    def observation(self) -> Observation: ...
+
+    def page(self, path: str) -> bytes: ...
+
+
+class _GuardConnection(http.client.HTTPConnection):
+    def connect(self) -> None:
+        self.sock = socket.socket(socket.AF_UNIX)
+        self.sock.settimeout(self.timeout)
+        self.sock.connect(str(_SOCKET))
+
+
+class _Guard:
+    """The guard's monitoring process."""
+
+    def observation(self) -> Observation:
+        try:
+            return Observation.from_json(self.page(server.OBSERVATION))
+        except ValueError as error:
+            raise ConnectionFailed("the guard runs another version of haop") from error
+
+    def page(self, path: str) -> bytes:
+        connection = _GuardConnection("guard", timeout=10)
+        try:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            if answer.status != http.HTTPStatus.OK:
+                raise ConnectionFailed(f"the guard cannot observe it: {answer.read(300).decode(errors='replace')}")
+            return answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            raise ConnectionFailed("the guard does not answer") from error
+        finally:
+            connection.close()
+
+
+def main() -> None:
+    """Run until Docker stops the container."""
+    form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"  # what `haop logs` reads
+    logging.basicConfig(stream=sys.stdout, format=form, datefmt="%Y-%m-%d %H:%M:%S")
+    _STATE.mkdir(mode=0o700, exist_ok=True)
+    source, urls = _source(), _secret("addresses").split()
+    (_TEMPORARY / "addresses").write_text(delivery.digest(urls), encoding="utf-8")
+    start_supervised(partial(delivery.send_heartbeats, _secret("heartbeat")))
+    if port := int(os.environ["HAOP_PORT"]):
+        nodes = dict(node.split("=") for node in os.environ["HAOP_NODES"].split())
+        start_supervised(partial(server.serve_port, port + METRICS_OFFSET, source.page))
+        start_supervised(partial(_run_prometheus, port, nodes))
+        for index, address in enumerate(nodes.values()):
+            start_supervised(partial(_run_exporter, port + EXPORTER_OFFSET + index, address))
+    since = SYSTEM_CLOCK.now() - _STARTING
+    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
+    notifier.run(source.observation, threading.Event())
+
+
+def _source() -> _Source:
+    if _SOCKET.parent.is_dir():
+        return _Guard()
+    from haop.monitoring import hosts  # noqa: PLC0415 - loads Docker's and Patroni's clients
+
+    return server.Pages(hosts.sampler(_SECRETS, _STATE))
+
+
+def _secret(name: str) -> str:
+    file = _SECRETS / name
+    return file.read_text(encoding="utf-8").strip() if file.exists() else ""
+
+
+def _run_prometheus(port: int, exported: Iterable[str]) -> None:
+    """Its rules are only shown on its page: the notifier sends the messages."""
+    exporters = [
+        {"targets": [f"127.0.0.1:{port + EXPORTER_OFFSET + index}"], "labels": {"node": node}}
+        for index, node in enumerate(exported)
+    ]
+    rules, config = _TEMPORARY / "alerts.yml", _TEMPORARY / "prometheus.yml"
+    settings = {
+        "global": {"scrape_interval": "5s", "evaluation_interval": "5s"},
+        "rule_files": [str(rules)],
+        "scrape_configs": [
+            {"job_name": "haop", "static_configs": [{"targets": [f"127.0.0.1:{port + METRICS_OFFSET}"]}]},
+            {"job_name": "postgres", "static_configs": exporters},
+        ],
+    }
+    rules.write_text(alerts.rules(), encoding="utf-8")
+    config.write_text(json.dumps(settings), encoding="utf-8")  # JSON is valid YAML
+    _run(
+        "prometheus",
+        f"--config.file={config}",
+        "--storage.tsdb.path=/data",
+        f"--web.listen-address={os.environ['HAOP_LISTEN']}:{port}",
+        "--log.level=warn",
+        "--query.lookback-delta=30s",  # after a restart, do not evaluate samples from before it
+    )
+
+
+def _run_exporter(port: int, address: str) -> None:
+    tls = f"sslmode=verify-full&sslrootcert={_SECRETS}/ca.crt" if _secret("ca.crt") else "sslmode=disable"
+    _run(
+        "prometheus-postgres-exporter",
+        f"--web.listen-address=127.0.0.1:{port}",
+        "--log.level=error",
+        DATA_SOURCE_URI=f"{address}/postgres?{tls}&connect_timeout=3",
+        DATA_SOURCE_USER="haop_exporter",
+        DATA_SOURCE_PASS_FILE=str(_SECRETS / "exporter"),
+    )
+
+
+def _run(*argv: str, **variables: str) -> None:
+    """Run a server.
+
+    Raises:
+        HaopError: it has exited.
+    """
+    for _ in programs.stream(argv, _LOG.warning, environment={**os.environ, **variables}):
+        pass
+    raise ConnectionFailed(f"{argv[0]} has exited")

@@ -1,0 +1,118 @@
+"""Sends a message to the addresses of `NOTIFY_URLS`, through Apprise or a program; and the heartbeat."""
+
+import hashlib
+import logging
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import requests
+
+from haop.errors import BadConfiguration, CommandFailed
+from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
+from haop.monitoring.config import INSTALL_APPRISE, PROGRAM
+from haop.monitoring.messages import Message
+from haop.system import programs
+from haop.system.clock import scaled
+
+_LOG = logging.getLogger(__name__)
+_SECONDS = 10
+_HEARTBEAT_SECONDS = 60.0
+# Where Apprise's plugins keep the recipients of one URL.
+_LISTS = ("targets", "topics", "channels")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recipient:
+    """One recipient of an address. Apprise reports a failure if any recipient of a URL fails, so each is on its own."""
+
+    name: str  # without a secret
+    url: str = field(repr=False)
+    part: tuple[str, int] | None = None  # the plugin's list of recipients, and the index of this one
+    is_group: bool = False  # several recipients that cannot be separated: a failure may be a partial success
+
+    @property
+    def key(self) -> str:
+        """Stays the same if the addresses are reordered."""
+        return hashlib.sha256(f"{self.url} {self.part}".encode()).hexdigest()[:16]
+
+    def send(self, message: Message) -> bool:
+        """Whether it accepted the message."""
+        if self.url.startswith(PROGRAM):
+            try:
+                programs.run((self.url.partition("://")[2], message.title, message.body), timeout=_SECONDS)
+            except CommandFailed:  # its output may contain a secret
+                return False
+            return True
+        apprise = _apprise()
+        if not (service := apprise.Apprise.instantiate(self.url)):
+            return False
+        if self.part:
+            name, index = self.part
+            setattr(service, name, [getattr(service, name)[index]])
+        sender = apprise.Apprise()
+        sender.add(service)
+        # With a format, Apprise escapes the text for services that take HTML, such as Telegram.
+        options = {"notify_type": apprise.NotifyType(message.kind), "body_format": apprise.NotifyFormat.TEXT}
+        return bool(sender.notify(title=message.title, body=message.body, **options))
+
+
+def addresses(values: Mapping[str, str]) -> Sequence[str]:
+    """Those of `.env`.
+
+    Raises:
+        BadConfiguration: there is none.
+    """
+    if not (urls := values.get(NOTIFY_URLS, "").split()):
+        raise BadConfiguration(f".env: {NOTIFY_URLS} is missing or empty", hint=EXAMPLES)
+    return urls
+
+
+def digest(urls: Sequence[str]) -> str:
+    """To compare two lists of addresses without showing them."""
+    return hashlib.sha256(" ".join(urls).encode()).hexdigest()
+
+
+def recipients(urls: Sequence[str]) -> list[Recipient]:
+    """The recipients of all addresses.
+
+    Raises:
+        BadConfiguration: Apprise is missing.
+    """
+    return [each for number, url in enumerate(dict.fromkeys(urls), start=1) for each in _recipients(number, url)]
+
+
+def _recipients(number: int, url: str) -> list[Recipient]:
+    scheme = url.partition(":")[0]
+    if url.startswith(PROGRAM):
+        return [Recipient(name=f"{scheme} (address {number})", url=url)]
+    if not (service := _apprise().Apprise.instantiate(url)):
+        return [Recipient(name=f"address {number}, which Apprise cannot read", url=url)]
+    for name in _LISTS:
+        found = getattr(service, name, None)
+        if isinstance(found, list) and len(found) == len(service) > 1:
+            return [
+                Recipient(name=f"{scheme} (address {number}, recipient {index + 1})", url=url, part=(name, index))
+                for index in range(len(found))
+            ]
+    return [Recipient(name=f"{scheme} (address {number})", url=url, is_group=len(service) > 1)]
+
+
+def _apprise() -> Any:
+    try:
+        import apprise  # noqa: PLC0415 - an extra, and takes 300 ms
+    except ImportError as error:
+        raise BadConfiguration("Apprise is not installed", hint=INSTALL_APPRISE) from error
+    logging.getLogger("apprise").propagate = False  # its warnings quote tokens
+    return apprise
+
+
+def send_heartbeats(url: str | None) -> None:
+    """Request the URL once a minute, until the process ends: an outside service notices when the requests stop."""
+    while url:
+        try:
+            requests.get(url, timeout=_SECONDS).raise_for_status()
+        except (requests.RequestException, ValueError) as error:  # its text may contain the URL, a secret
+            _LOG.warning("the heartbeat was not received: %s", type(error).__name__)
+        time.sleep(scaled(_HEARTBEAT_SECONDS))

@@ -1,0 +1,197 @@
+"""A cluster over several hosts as the monitoring container sees it, so that it runs the code of `haop status`.
+
+The container queries the servers, Patroni and etcd as a command does. It has no access to the hosts' Docker engines:
+what a command asks them, the watcher of each host stores in etcd (`haop.agent.reporter`).
+"""
+
+import json
+import threading
+import time
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NoReturn
+
+from haop.cluster import ENGINES, Cluster, trends
+from haop.docker import examination
+from haop.errors import ConnectionFailed, HaopError, HostUnreachable
+from haop.etcd import client
+from haop.features import sidecar_kinds
+from haop.model.config.hosts import WATCHER
+from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import DiskFacts, Gap
+from haop.model.finding import Finding, Severity
+from haop.model.service import LogLine, Service, ServiceState, State
+from haop.model.status import ClusterStatus
+from haop.monitoring.config import CLIENT_FILES
+from haop.monitoring.notifier import start_supervised
+from haop.monitoring.snapshot import Sampler
+from haop.monitoring.watcher import DISK, reports_prefix
+from haop.operations.status import Assessment
+from haop.postgres import log
+from haop.postgres.accounts import Accounts
+from haop.project import Event, Project, Secrets, audit
+from haop.runtimes.compose import logs
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.system.clock import scaled
+
+_CACHED_SECONDS, _STALE_SECONDS = 1.0, 90.0
+
+
+class ReportedRuntime(HostsRuntime):
+    """Answers from the watchers' reports, and changes nothing."""
+
+    def __init__(self, project: Project) -> None:
+        super().__init__(project, "")
+        self._lock = threading.Lock()
+        self._read_at = -_CACHED_SECONDS
+        # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.
+        self._reports = {host: ("", time.monotonic()) for host in self._spec.watched_hosts}
+
+    def state(self, name: str) -> ServiceState:
+        try:
+            found = self._report(name)["containers"].get(name)
+        except HostUnreachable as error:
+            # A node is queried anyway: its watcher may be all that has failed.
+            is_node = any(node.name == name for node in self._spec.nodes)
+            return ServiceState(State.RUNNING if is_node else State.UNKNOWN, remark=error.message)
+        if found is None:
+            return ServiceState(State.STOPPED)
+        if found["Running"] and not found["Restarting"]:
+            return ServiceState(State.PAUSED if found["Paused"] else State.RUNNING, image=found["Image"])
+        return ServiceState(State.STOPPED, remark=logs.exit_reason(found), image=found["Image"])
+
+    def disk(self, name: str) -> DiskFacts | Gap:
+        try:
+            return examination.parse_data_directory(name, self._output(name, DISK))
+        except HaopError as error:
+            return Gap(f"{name}: {error.message}")
+
+    def run_script(self, service: Service, *arguments: str) -> str:
+        return self._output(service.name, " ".join(arguments))
+
+    def logs(
+        self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
+    ) -> Iterator[LogLine]:
+        """Only the recent errors of writes on a standby."""
+        for name in filter(self._has_report, names):
+            yield from log.parse(self._report(name)["read_only_errors"].get(name, ()), name)
+
+    def has_newer_secrets(self) -> bool:
+        return False
+
+    def containers(self, name: str) -> NoReturn:
+        raise HaopError("the monitoring container has no access to Docker")
+
+    def findings(self, status: ClusterStatus) -> Iterator[Finding]:
+        """Watchers that do not report although their host works."""
+        silent = (node.name for node in status.reachable if not self._has_report(node.name))
+        for host in dict.fromkeys(map(self._spec.host_of, silent)):
+            yield Finding(
+                code="guard-stalled",
+                severity=Severity.ERROR,
+                node=f"{WATCHER}{host}",
+                message=f"the watcher of {host} does not report: the disks and services of that host are not monitored",
+                hint="haop up",
+            )
+
+    def _has_report(self, service: str) -> bool:
+        with suppress(HostUnreachable):
+            return bool(self._report(service))
+        return False
+
+    def _output(self, service: str, key: str) -> str:
+        if (output := self._report(service)["outputs"].get(service, {}).get(key)) is None:
+            raise HaopError(f"the watcher has no answer from {service}")
+        return str(output)
+
+    def _report(self, service: str) -> Any:
+        host = self._spec.host_of(service)
+        with self._lock:
+            if time.monotonic() - self._read_at > _CACHED_SECONDS:
+                self._read()
+            text, changed_at = self._reports[host]
+        if not text or time.monotonic() - changed_at > _STALE_SECONDS:
+            raise HostUnreachable(f"no report from {host}")
+        return json.loads(text)
+
+    def _read(self) -> None:
+        with suppress(ConnectionFailed):  # the reports then become stale
+            (texts,) = client.read_journal(client.members(self._spec), self._project.tls, reports_prefix(self._spec))
+            for text in map(bytes.decode, texts):
+                host = json.loads(text)["host"]
+                if host in self._reports and self._reports[host][0] != text:
+                    self._reports[host] = text, time.monotonic()
+        self._read_at = time.monotonic()
+
+
+class _ReportedCluster(Cluster):
+    def services(self) -> Mapping[str, Service]:
+        """Only their names: the real ones need the authority's key and every password."""
+        return {name: Service(name=name, port=0, listens_on=0) for name in self.project.spec.sidecars}
+
+
+class _HostsSampler(Sampler):
+    def __init__(self, cluster: Cluster, runtime: ReportedRuntime) -> None:
+        super().__init__(cluster)
+        self._runtime = runtime
+
+    def assessment(self) -> Assessment:
+        found = super().assessment()
+        return replace(found, findings=(*found.findings, *self._runtime.findings(found.status)))
+
+    def events_after(self, known: str | None) -> Sequence[Event]:
+        """Those of all operators and of Patroni."""
+        project = self._cluster.project
+        try:
+            lock = f"/haop/{project.spec.name}/command"
+            (holders,) = client.read_journal(client.members(project.spec), project.tls, lock)
+            events = audit.remote_events(project)
+        except ConnectionFailed:  # a finding says so
+            return ()
+        # Until a switchover has recorded its event, its promotion looks like a failover.
+        commands = (json.loads(holder)["command"].partition(" ")[0] for holder in holders)
+        is_promoting = any(command in audit.PROMOTING_COMMANDS for command in commands)
+        own = [event for event in events if event.actor != "patroni"]
+        of_patroni = () if is_promoting else (_explained(project.spec, each) for each in events if each not in own)
+        return sorted((*own, *of_patroni), key=lambda event: event.at)
+
+
+def _explained(spec: ClusterSpec, event: Event) -> Event:
+    loss = "no acknowledged commit: each one waited for a standby" if spec.sync_strict else event.loss
+    return replace(
+        event, detail=f"the old primary lost its leader key, and Patroni promoted; {event.detail}", loss=loss
+    )
+
+
+def sampler(files: Path, root: Path) -> Sampler:
+    """The sampler of the cluster that these files of the container describe; `root` is a folder for its state."""
+    document = tomllib.loads((files / "haop.toml").read_text(encoding="utf-8"))
+    document.pop("drills", None)  # their reports are on the operators' machines
+    project = Project(root, ClusterSpec.from_toml(document, sidecar_kinds()))
+    project.tls.mkdir(parents=True, exist_ok=True)
+    for name in CLIENT_FILES:
+        (project.tls / name).unlink(missing_ok=True)
+        (project.tls / name).symlink_to(files / name)
+    values = json.loads((files / "env.json").read_text(encoding="utf-8"))
+    secrets = Secrets(
+        **{key.lower(): value for key, value in values.items()},
+        replication_password="",
+        rewind_password="",
+        monitor_password="",
+        values=values,
+    )
+    runtime, accounts = ReportedRuntime(project), Accounts(project, secrets)
+    engine = ENGINES[project.spec.engine](project, secrets, runtime, accounts)
+    cluster = _ReportedCluster(project, secrets, accounts, runtime, engine)
+
+    def sample_trends() -> None:
+        while True:
+            trends.sample(cluster)
+            time.sleep(scaled(trends.INTERVAL_SECONDS))
+
+    start_supervised(sample_trends)
+    return _HostsSampler(cluster, runtime)

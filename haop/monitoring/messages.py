@@ -1,0 +1,178 @@
+"""The text of notifications. Each can be acted on without a terminal: where, what, why, writes, loss, remedy. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Literal, NamedTuple
+
+from haop.model.finding import Finding, Severity
+from haop.model.text import elapsed, one_line, shortened
+from haop.monitoring.alerts import FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
+from haop.monitoring.observation import Observation
+from haop.project import Event
+
+TEST_ACTION = "notify test"
+FIRING, RESOLVED = "firing", "resolved"
+_NOTHING = "nothing to do"
+_TITLE, _LINE = 120, 400  # characters; some services refuse a long message
+# Findings with which the application's writes fail although there is a primary.
+_WRITES_FAIL = {"application-refused", "application-read-only", "endpoint-refused", "pooler-refused"}
+_DISK_FAILS = {"disk-full", "disk-unwritable"}  # that of the primary names no node
+
+Kind = Literal["failure", "warning", "success", "info"]  # the values of Apprise's NotifyType
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Message:
+    id: str  # unique
+    alert: str  # the name of its rule, or the action of its event
+    status: str = FIRING
+    kind: Kind
+    title: str
+    body: str
+
+
+class _Text(NamedTuple):
+    title: str
+    kind: Kind
+    remedy: str
+    alert: str | None = None
+    may_lose: bool = False
+
+
+_PROMOTED = "{node} is the primary now"
+_EVENTS = {
+    ("guard failover", "done"): _Text(
+        _PROMOTED, "warning", f"{_NOTHING}: the guard rejoins the old primary", FAILOVER.name, may_lose=True
+    ),
+    ("failover", "done"): _Text(
+        _PROMOTED,
+        "warning",
+        "see whether the old primary is a standby again: haop status",
+        FAILOVER.name,
+        may_lose=True,
+    ),
+    ("guard failover", "failed"): _Text(
+        "no standby could replace {node}", "failure", "the guard tries again; if writes still fail: haop status"
+    ),
+    ("guard repaired", "done"): _Text("{node} follows the primary again", "success", _NOTHING),
+    ("guard reinstate", "done"): _Text("{node} is the primary again", "warning", "haop status", may_lose=True),
+    ("guard late start", "done"): _Text(
+        "the guard started late", "warning", "if this was a reboot, start the guard at boot: haop guard install"
+    ),
+    ("guard lost WAL", "failed"): _Text("{node} has lost WAL", "failure", "haop status", may_lose=True),
+    ("guard kill intruder", "done"): _Text(
+        "a server ran on the fenced data of {node}", "warning", "find what started it: haop events", may_lose=True
+    ),
+    (TEST_ACTION, "done"): _Text("a test", "info", f"{_NOTHING}: alerts reach this address", TEST.name),
+}
+
+
+def is_notified(event: Event) -> bool:
+    return (event.action, event.outcome) in _EVENTS
+
+
+def event_id(event: Event) -> str:
+    return f"{event.at.astimezone(UTC).isoformat(timespec='milliseconds')} {event.action} {event.outcome} {event.node}"
+
+
+def of_event(cluster: str, event: Event, seen: Observation) -> Message:
+    """The message of an event for which `is_notified` holds."""
+    text = _EVENTS[event.action, event.outcome]
+    title = text.title.format(node=event.node or "a standby")
+    unknown = "unknown; commits that only the old primary had are not on the new one"
+    lines = {
+        "What": title,
+        "Why": event.detail,
+        "Writes": writes(seen),
+        "Lost": event.loss or _loss(seen, unknown if text.may_lose else None),
+        "Do": text.remedy,
+    }
+    return Message(
+        id=event_id(event),
+        alert=text.alert or event.action,
+        kind=text.kind,
+        title=f"{cluster}: {title}",
+        body=_body(cluster, seen, event.node, event.at, lines),
+    )
+
+
+def firing(cluster: str, alert: Alert, finding: Finding, seen: Observation, since: datetime, *, drill: bool) -> Message:
+    """The message of a finding that has lasted since that time."""
+    lines = {
+        "What": finding.message,
+        "Why": _cause(seen, since) if alert is NO_PRIMARY else None,
+        "Writes": writes(seen),
+        "Lost": _loss(seen),
+        "Do": f"{_NOTHING}: this is a drill" if drill else finding.hint or _NOTHING,
+        "More": f"haop explain {finding.code}",
+    }
+    is_failure = alert.severity == "critical" or (finding.severity is Severity.ERROR and alert is not NOT_STREAMING)
+    return Message(
+        id=f"{since.isoformat()} {FIRING} {finding.code} {finding.node} {finding.severity}",
+        alert=alert.name,
+        kind="failure" if is_failure else "info" if alert.severity == "info" else "warning",
+        title=_title(cluster, finding.message, drill=drill),
+        body=_body(cluster, seen, finding.node, since, lines),
+    )
+
+
+def resolved(
+    cluster: str, alert: Alert, finding: Finding, seen: Observation, span: tuple[datetime, datetime], *, drill: bool
+) -> Message:
+    """The message of an observed recovery; `span` is the begin and the end of the problem."""
+    lines = {
+        "What": f"solved after {elapsed(*span)}: {finding.message}",
+        "Writes": writes(seen),
+        "Lost": _loss(seen),
+        "Do": _NOTHING,
+    }
+    return Message(
+        id=f"{span[1].isoformat()} {RESOLVED} {finding.code} {finding.node}",
+        alert=alert.name,
+        status=RESOLVED,
+        kind="success",
+        title=_title(cluster, f"solved: {finding.message}", drill=drill),
+        body=_body(cluster, seen, finding.node, span[1], lines),
+    )
+
+
+def writes(seen: Observation) -> str:
+    """Whether the application can write."""
+    codes = {finding.code for finding in seen.findings}
+    if "two-primaries" in codes:
+        return "go to more than one node: stop the application"
+    if "no-primary" in codes:
+        return "fail: there is no primary"
+    if not seen.primary:
+        return "unknown: haop cannot query the primary"
+    for finding in seen.findings:
+        if finding.code in _WRITES_FAIL or (finding.code in _DISK_FAILS and finding.node is None):
+            return f"fail: {finding.message}"
+        if finding.code == "addon-down" and (alert := alert_of(finding)) and alert.severity == "critical":
+            return f"fail through {finding.node}; {seen.primary} is the primary"
+    return f"{'wait for a synchronous standby' if seen.commits_wait else 'work'}; {seen.primary} is the primary"
+
+
+def _loss(seen: Observation, otherwise: str | None = None) -> str:
+    lost = (finding.message for finding in seen.findings if finding.code == "commits-lost")
+    return next(lost, otherwise or "nothing that haop knows of")
+
+
+def _cause(seen: Observation, since: datetime) -> str:
+    """Why there is no primary, and why no standby was promoted."""
+    nodes = [each.message for each in seen.findings if alert_of(each) is NOT_STREAMING or each.code == "guard-paused"]
+    failed = (each for each in seen.events if (each.action, each.outcome) == ("guard failover", "failed"))
+    attempts = [f"the failover failed: {each.detail}" for each in failed if (since - each.at).total_seconds() < 60]
+    return "; ".join([*nodes, *attempts[-1:]])
+
+
+def _title(cluster: str, text: str, *, drill: bool) -> str:
+    return f"{cluster}: {'drill: ' if drill else ''}{shortened(one_line(text), _TITLE)}"
+
+
+def _body(cluster: str, seen: Observation, node: str | None, at: datetime, lines: Mapping[str, str | None]) -> str:
+    """The time is that of the problem: the message may arrive much later."""
+    machine = seen.hosts.get(node or seen.primary or "", seen.machine)
+    head = f"Cluster {cluster} on {machine}, {at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    return "\n".join([head, *(f"{name}: {shortened(one_line(text), _LINE)}" for name, text in lines.items() if text)])

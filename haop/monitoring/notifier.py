@@ -1,0 +1,142 @@
+"""The loop that sends all notifications: in the guard's monitoring process, or in a container.
+
+Each recipient has its own queue and thread. The queues are stored, so a message survives a restart and a network
+outage. The state in memory counts: a full disk, when messages matter most, only costs the copy.
+"""
+
+import json
+import logging
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from haop.errors import HaopError
+from haop.monitoring.delivery import Recipient
+from haop.monitoring.messages import Message
+from haop.monitoring.observation import Observation
+from haop.monitoring.tracker import Tracker
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK, scaled
+
+_LOG = logging.getLogger(__name__)
+_INTERVAL_SECONDS = 3.0
+_FIRST_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 10.0, 120.0
+_QUEUED, _RECORDED = 200, 50  # messages; the oldest are dropped
+_GROUP_ATTEMPTS = 3
+_RESTART_SECONDS = 30.0
+
+
+class Notifier:
+    """Notifies about one cluster. `file` is its state; commands read the results of deliveries from it."""
+
+    def __init__(self, cluster: str, recipients: Sequence[Recipient], file: Path, since: datetime) -> None:
+        self._recipients = recipients
+        self._file = file
+        self._tracker = Tracker(cluster, since)
+        self._queues = {each.key: deque[Message](maxlen=_QUEUED) for each in recipients}
+        self._queued = {each.key: threading.Event() for each in recipients}
+        self._deliveries: dict[str, dict[str, Any]] = {}  # by the id of the message
+        self._lock = threading.Lock()
+        self._stored = ""
+        with suppress(OSError, ValueError, KeyError, TypeError):  # there is none yet, or it is damaged
+            stored = json.loads(file.read_text(encoding="utf-8"))
+            self._tracker.restore(stored["tracker"], SYSTEM_CLOCK.now())
+            for key in self._queues.keys() & stored["queues"]:
+                self._queues[key].extend(Message(**each) for each in stored["queues"][key])
+
+    def run(self, observe: Callable[[], Observation], until: threading.Event) -> None:
+        """Observe and send until the event is set. Whatever `observe` raises is an alert."""
+        for recipient in self._recipients:
+            threading.Thread(target=self._deliver, args=(recipient, until), daemon=True).start()
+        while not until.is_set():
+            try:
+                seen: Observation | str = observe()
+            except HaopError as error:
+                seen = error.message
+            except Exception as error:  # noqa: BLE001 - a bug must not end the notifications
+                _LOG.exception("cannot observe the cluster")
+                seen = f"an internal error ({type(error).__name__})"
+            with self._lock:
+                now, clock = SYSTEM_CLOCK.now(), time.monotonic()
+                if isinstance(seen, str):
+                    self._enqueue(self._tracker.unobserved(seen, now, clock))
+                else:
+                    self._enqueue(self._tracker.observed(seen, now, clock))
+                self._store()
+            until.wait(scaled(_INTERVAL_SECONDS))
+
+    def _enqueue(self, messages: Sequence[Message]) -> None:
+        for message in messages:
+            _LOG.warning("%s", message.title)
+            receivers = dict.fromkeys(each.name for each in self._recipients)
+            self._deliveries[message.id] = {"alert": message.alert, "status": message.status, "receivers": receivers}
+            for key, queue in self._queues.items():
+                queue.append(message)
+                self._queued[key].set()
+        self._deliveries = dict([*self._deliveries.items()][-_RECORDED:])
+
+    def _deliver(self, recipient: Recipient, until: threading.Event) -> None:
+        """In order, so that a recovery never arrives before its problem. A new message ends the wait for a retry."""
+        queue, queued, failures = self._queues[recipient.key], self._queued[recipient.key], 0
+        while not until.is_set():
+            with self._lock:
+                queued.clear()
+                waiting = [*queue]
+            if not waiting:
+                queued.wait(1)
+                continue
+            accepted = _send(recipient, waiting[0])
+            failures = 0 if accepted else failures + 1
+            if failures == 1:
+                _LOG.warning("%s did not accept a message; haop keeps trying", recipient.name)
+            with self._lock:
+                for message in waiting[:1] if accepted else waiting:
+                    if delivery := self._deliveries.get(message.id):
+                        delivery["receivers"][recipient.name] = accepted
+                if accepted or (recipient.is_group and failures >= _GROUP_ATTEMPTS):
+                    failures = 0
+                    with suppress(ValueError):  # a full queue has dropped it
+                        queue.remove(waiting[0])
+                self._store()
+            if failures:
+                queued.wait(scaled(min(_FIRST_RETRY_SECONDS * 2 ** min(failures - 1, 8), _LONGEST_RETRY_SECONDS)))
+
+    def _store(self) -> None:
+        queues = {key: [asdict(message) for message in queue] for key, queue in self._queues.items()}
+        text = json.dumps({"tracker": self._tracker.document(), "queues": queues, "deliveries": self._deliveries})
+        if text != self._stored:
+            with suppress(OSError):
+                state_file.replace(self._file, text, mode=0o600)
+                self._stored = text
+
+
+def _send(recipient: Recipient, message: Message) -> bool:
+    try:
+        return recipient.send(message)
+    except Exception as error:  # noqa: BLE001 - any plugin of Apprise; its text may contain the address
+        _LOG.warning("%s: %s", recipient.name, type(error).__name__)
+        return False
+
+
+def start_supervised(work: Callable[[], object]) -> None:
+    """Run `work` in a daemon thread until it returns; after an error, again."""
+
+    def run() -> None:
+        while True:
+            try:
+                work()
+            except (HaopError, OSError) as error:
+                _LOG.error("%s", error)
+            except Exception:  # noqa: BLE001 - the other threads depend on none of this one's errors
+                _LOG.exception("an internal error")
+            else:
+                return
+            time.sleep(scaled(_RESTART_SECONDS))
+
+    threading.Thread(target=run, daemon=True).start()

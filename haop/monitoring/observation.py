@@ -1,0 +1,42 @@
+"""The notifier's input: findings and events. With `[monitoring]` on one machine it reaches the container as JSON."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field, replace
+from datetime import datetime
+from typing import Self
+
+from haop.model.finding import Finding, Severity
+from haop.project import Event
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observation:
+    """The cluster at one moment."""
+
+    machine: str  # on which it was made
+    hosts: Mapping[str, str] = field(default_factory=dict)  # over several hosts: that of each service
+    findings: tuple[Finding, ...] = ()
+    events: tuple[Event, ...] = ()  # the recent ones, oldest first
+    primary: str | None = None
+    commits_wait: bool = False  # for a synchronous standby that is not connected
+    complete: bool = False  # every check ran against the present primary, so a missing finding means a recovery
+
+    def to_json(self) -> str:
+        events = [{**asdict(replace(event, phases=None)), "at": event.at.isoformat()} for event in self.events]
+        return json.dumps({**asdict(replace(self, events=())), "events": events})
+
+    @classmethod
+    def from_json(cls, text: str | bytes) -> Self:
+        """The inverse of `to_json`.
+
+        Raises:
+            ValueError: it is none, or one of another version of haop.
+        """
+        try:
+            values = json.loads(text)
+            findings = (Finding(**{**each, "severity": Severity(each["severity"])}) for each in values["findings"])
+            events = (Event(**{**each, "at": datetime.fromisoformat(each["at"])}) for each in values["events"])
+            return cls(**{**values, "findings": tuple(findings), "events": tuple(events)})
+        except (KeyError, TypeError) as error:
+            raise ValueError("its answer is that of another version of haop") from error

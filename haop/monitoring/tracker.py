@@ -1,0 +1,173 @@
+"""Turns a series of observations into messages: each event once, each lasting finding once, and its recovery. Pure."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from haop.model.finding import Finding, Severity
+from haop.monitoring import messages
+from haop.monitoring.alerts import BY_NAME, GUARD_ABSENT, NO_PRIMARY, NOT_STREAMING, OTHER, Alert, alert_of
+from haop.monitoring.messages import Message
+from haop.monitoring.observation import Observation
+from haop.system.clock import scaled
+
+DRILL_ACTION = "alert drill"  # begun, with the names of its alerts as detail; done
+RECENT = timedelta(days=7)  # an observation has the events of this time
+_DRILL_LASTS = timedelta(minutes=5)  # a killed drill records no end
+_RECOVERY_SECONDS = 10.0  # a problem that returns within this time has not ended
+# A node or service with one of these findings cannot be examined, so its other findings vanish without a recovery.
+_HIDING = {"unreachable", "fenced", "connections-full", "refuses-haop", "addon-down", "backup-unknown", "guard-stalled"}
+_REPORTED_BY = {"offsite": "backup"}
+
+
+@dataclass(slots=True)
+class _Problem:
+    alert: Alert
+    finding: Finding  # as it was notified
+    since: datetime
+    notified: bool = False
+    drill: bool = False
+    # Monotonic seconds: the wall clock may jump.
+    first_seen: float = 0.0
+    missing_since: float | None = None
+
+
+class Tracker:
+    """What was notified about one cluster. Events before `since` never are."""
+
+    def __init__(self, cluster: str, since: datetime) -> None:
+        self._cluster = cluster
+        self._since = since
+        self._events: dict[str, datetime] = {}
+        self._problems: dict[tuple[str, str, str | None], _Problem] = {}
+        self._last = Observation(machine="its machine")
+
+    def observed(self, seen: Observation, now: datetime, clock: float) -> list[Message]:
+        """The messages that are due; `clock` is monotonic."""
+        self._last = seen
+        if GUARD_ABSENT.name in self._drilled(now)[:1]:
+            return [*self._new_events(seen, now), *self.unobserved("a drill", now, clock)]
+        return [*self._new_events(seen, now), *self._changes(seen, now, clock)]
+
+    def unobserved(self, reason: str, now: datetime, clock: float) -> list[Message]:
+        """There is no observation: that is an alert, and resolves no other."""
+        finding = Finding(
+            code="guard-absent",
+            severity=Severity.ERROR,
+            message=f"no metrics, so the state of the cluster is unknown: {reason}",
+            hint="haop up; on one machine there is no automatic failover until then",
+        )
+        seen = Observation(machine=self._last.machine, hosts=self._last.hosts, findings=(finding,))
+        return [*self._changes(seen, now, clock)]
+
+    def _new_events(self, seen: Observation, now: datetime) -> Iterator[Message]:
+        """By identity, not by a cursor: events can share a millisecond, or be recorded late."""
+        for event in filter(messages.is_notified, seen.events):
+            if event.at >= self._since and (key := messages.event_id(event)) not in self._events:
+                self._events[key] = event.at
+                yield messages.of_event(self._cluster, event, seen)
+        self._events = {key: at for key, at in self._events.items() if now - at < 2 * RECENT}
+
+    def _changes(self, seen: Observation, now: datetime, clock: float) -> Iterator[Message]:
+        current = _raised(seen)
+        for key, (alert, finding) in current.items():
+            problem = self._problems.setdefault(key, _Problem(alert, finding, now, first_seen=clock))
+            problem.missing_since = None
+            is_due = not problem.notified and clock - problem.first_seen >= scaled(alert.seconds)
+            is_worse = problem.finding.severity is Severity.INFO and finding.severity is not Severity.INFO
+            if is_due or (problem.notified and is_worse):
+                problem.notified, problem.finding, problem.drill = True, finding, alert.name in self._drilled(now)
+                yield messages.firing(self._cluster, alert, finding, seen, problem.since, drill=problem.drill)
+        for key, problem in [*self._problems.items()]:
+            if key in current:
+                continue
+            if not problem.notified:
+                if _is_observable(problem, seen):
+                    del self._problems[key]
+            elif not _is_observable(problem, seen):
+                problem.missing_since = None
+            elif problem.missing_since is None:
+                problem.missing_since = clock
+            elif clock - problem.missing_since >= scaled(_RECOVERY_SECONDS):
+                del self._problems[key]
+                span = problem.since, now - timedelta(seconds=clock - problem.missing_since)
+                yield messages.resolved(self._cluster, problem.alert, problem.finding, seen, span, drill=problem.drill)
+
+    def _drilled(self, now: datetime) -> list[str]:
+        """The alerts that a running drill provokes, its own first. Any other alert is real."""
+        last = next((event for event in reversed(self._last.events) if event.action == DRILL_ACTION), None)
+        return (last.detail or "").split() if last and last.outcome == "begun" and now - last.at < _DRILL_LASTS else []
+
+    def document(self) -> dict[str, Any]:
+        """What a restarted notifier needs, as JSON."""
+        return {
+            "since": self._since.isoformat(),
+            "machine": self._last.machine,
+            "events": {key: at.isoformat() for key, at in self._events.items()},
+            "problems": [
+                {"alert": it.alert.name, "finding": asdict(it.finding), "at": it.since.isoformat(), "drill": it.drill}
+                for it in self._problems.values()
+                if it.notified
+            ],
+        }
+
+    def restore(self, document: Mapping[str, Any], now: datetime) -> None:
+        """Continue from `document`.
+
+        Raises:
+            ValueError, KeyError, TypeError: it is damaged.
+        """
+        self._since = min(now, datetime.fromisoformat(document["since"]))  # the clock may have been ahead
+        self._last = replace(self._last, machine=document["machine"])
+        self._events = {key: datetime.fromisoformat(at) for key, at in dict(document["events"]).items()}
+        for each in document["problems"]:
+            alert = BY_NAME[each["alert"]]
+            finding = Finding(**{**each["finding"], "severity": Severity(each["finding"]["severity"])})
+            since = datetime.fromisoformat(each["at"])
+            self._problems[_key(alert, finding)] = _Problem(alert, finding, since, notified=True, drill=each["drill"])
+
+
+def _raised(seen: Observation) -> dict[tuple[str, str, str | None], tuple[Alert, Finding]]:
+    """The first finding of each alert and node. Without a primary, nodes that are down are only the cause."""
+    pairs = [(alert, finding) for finding in seen.findings if (alert := alert_of(finding))]
+    is_outage = any(alert is NO_PRIMARY for alert, _ in pairs)
+    raised: dict[tuple[str, str, str | None], tuple[Alert, Finding]] = {}
+    for alert, finding in pairs:
+        if not (is_outage and alert is NOT_STREAMING):
+            raised.setdefault(_key(alert, finding), (alert, finding))
+    return raised
+
+
+def _key(alert: Alert, finding: Finding) -> tuple[str, str, str | None]:
+    """A problem stays the same if its code changes within one alert, as from disk-short to disk-full."""
+    return alert.name, finding.code if alert is OTHER else "", None if alert.follows_primary else finding.node
+
+
+def _is_observable(problem: _Problem, seen: Observation) -> bool:
+    """Whether the finding would be in the observation if the problem still existed."""
+    if problem.alert is GUARD_ABSENT:
+        return True
+    if problem.alert is NO_PRIMARY:
+        return seen.primary is not None
+    # The finding of a shared disk names no node, and names one while the others are down.
+    nodes = {finding.node for finding in seen.findings if alert_of(finding) is problem.alert}
+    if problem.alert.needs_all_nodes and nodes and (None in nodes or problem.finding.node is None):
+        return False
+    if any(_is_worse(finding, problem.finding) for finding in seen.findings):
+        return False
+    hidden = {finding.node for finding in seen.findings if finding.code in _HIDING}
+    node = _REPORTED_BY.get(problem.finding.node or "", problem.finding.node)
+    is_hidden = (node is not None and node in hidden) or (problem.alert.needs_all_nodes and bool(hidden))
+    return seen.complete and not is_hidden
+
+
+def _is_worse(finding: Finding, before: Finding) -> bool:
+    """Whether a warning has turned into the finding of a more urgent alert."""
+    successors = {
+        "certificate-ends": {"certificate-ends"} if before.severity is not Severity.ERROR else set(),
+        "lagging": {"not-streaming", "wal-removed", "timeline-diverged"},
+        "slot-inactive": {"slot-lost"},
+        "slot-growing": {"slot-lost"},
+    }
+    return finding.code in successors.get(before.code, ()) and before.node in {None, finding.node}

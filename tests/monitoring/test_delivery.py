@@ -1,0 +1,126 @@
+"""Delivery through Apprise and programs, to stand-ins on the loopback interface."""
+
+import io
+import json
+import logging
+import threading
+from contextlib import contextmanager
+from datetime import timedelta
+
+import pytest
+import requests
+from apprise.plugins.telegram import NotifyTelegram
+
+from haop.monitoring import delivery
+from haop.monitoring.messages import Message
+from haop.monitoring.notifier import Notifier
+from haop.monitoring.observation import Observation
+from haop.project import Event
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK, TIME_SCALE
+from haop.system.waiting import wait_until
+from tests.monitoring.receiver import Receiver
+
+pytestmark = [
+    pytest.mark.quick,
+    pytest.mark.filterwarnings("ignore:'imghdr' is deprecated"),  # Apprise needs it before Python 3.13
+]
+
+MESSAGE = Message(id="1", alert="HaopFinding", kind="failure", title="shop: a <title>", body="a $(text) & <b>")
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setenv(TIME_SCALE, "0.005")
+
+
+@pytest.fixture
+def receiver():
+    with Receiver().running() as running:
+        yield running
+
+
+def failovers(*nodes):
+    now = SYSTEM_CLOCK.now()
+    events = (Event(at=now, actor="root", action="guard failover", outcome="done", node=node) for node in nodes)
+    return Observation(machine="host1", events=tuple(events), primary=nodes[-1], complete=True)
+
+
+@contextmanager
+def notifying(file, seen, *urls):
+    notifier = Notifier("shop", delivery.recipients(urls), file, SYSTEM_CLOCK.now() - timedelta(minutes=1))
+    until = threading.Event()
+    thread = threading.Thread(target=notifier.run, args=(lambda: seen, until))
+    thread.start()
+    try:
+        yield
+    finally:
+        until.set()
+        thread.join()
+
+
+def test_webhook_gets_title_body_and_type(receiver):
+    (recipient,) = delivery.recipients([receiver.url])
+    assert recipient.send(MESSAGE)
+    (sent,) = receiver.messages
+    assert (sent["title"], sent["message"], sent["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
+
+
+def test_program_gets_title_and_body(tmp_path):
+    program = tmp_path / "page"
+    (recipient,) = delivery.recipients([f"exec://{program}"])
+    assert (recipient.name, recipient.send(MESSAGE)) == ("exec (address 1)", False)
+    program.write_text('#!/bin/sh\necho "$1|$2" >"$0.out"\n')
+    program.chmod(0o700)
+    assert recipient.send(MESSAGE)
+    assert program.with_suffix(".out").read_text() == f"{MESSAGE.title}|{MESSAGE.body}\n"
+
+
+@pytest.mark.parametrize("url", ["https://example.com/services/SECRET", "slack://a/b/SECRET!", "SECRET"])
+def test_invalid_url_is_not_logged(url, monkeypatch):
+    log = io.StringIO()
+    monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
+    (recipient,) = delivery.recipients([url])
+    assert not recipient.send(MESSAGE)
+    assert "SECRET" not in recipient.name + repr(recipient) + log.getvalue()
+
+
+def test_bad_chat_of_a_url_does_not_repeat_the_message_to_the_others(tmp_path, monkeypatch):
+    posted = []
+
+    def post(_url, data, **_):
+        posted.append(payload := json.loads(data))
+        answer = requests.Response()
+        answer.status_code, answer._content = 400 if str(payload["chat_id"]) == "222" else 200, b"{}"
+        return answer
+
+    monkeypatch.setattr(requests, "post", post)
+    monkeypatch.setattr(NotifyTelegram, "throttle", lambda *_, **__: None)
+    with notifying(tmp_path / "state", failovers("<db2>"), "tgram://123456789:abcdefg_hijklmnop/111/222/333"):
+        wait_until(lambda: len(posted) >= 6, deadline=20, waiting_for="three retries")
+    assert sorted(str(each["chat_id"]) for each in posted if str(each["chat_id"]) != "222") == ["111", "333"]
+    assert all("&lt;db2&gt;" in each["text"] and "<db2>" not in each["text"] for each in posted)
+
+
+def test_messages_survive_an_offline_time_and_a_restart_in_their_order(tmp_path, receiver):
+    seen, receiver.broken = failovers("db2", "db1"), True
+    with Receiver().running() as other:
+        with notifying(tmp_path / "state", seen, receiver.url, other.url):
+            wait_until(lambda: receiver.refused > 1 and len(other.messages) == 2, deadline=20, waiting_for="attempts")
+        receiver.broken = False
+        with notifying(tmp_path / "state", seen, other.url, receiver.url):
+            wait_until(lambda: len(receiver.messages) == 2, deadline=20, waiting_for="both messages")
+        assert receiver.titles() == other.titles() == ["shop: db2 is the primary now", "shop: db1 is the primary now"]
+
+
+def test_message_is_sent_once_although_the_state_cannot_be_stored(tmp_path, receiver, monkeypatch):
+    attempts = []
+
+    def full(*_, **__):
+        attempts.append(1)
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(state_file, "replace", full)
+    with notifying(tmp_path / "state", failovers("db2"), receiver.url):
+        wait_until(lambda: receiver.messages and len(attempts) > 20, deadline=20, waiting_for="more rounds")
+    assert receiver.titles() == ["shop: db2 is the primary now"]

@@ -1,0 +1,191 @@
+"""Which observations become messages, when, and with which text."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from haop.model.finding import Finding, Severity
+from haop.monitoring.alerts import ALERTS, alert_of
+from haop.monitoring.observation import Observation
+from haop.monitoring.tracker import DRILL_ACTION, Tracker
+from haop.project import Event
+
+pytestmark = pytest.mark.quick
+
+START = datetime(2026, 1, 31, 3, tzinfo=UTC)
+HEALTHY = Observation(machine="host1", primary="db1", complete=True)
+
+
+def finding(code, node=None, severity=Severity.ERROR, message=None):
+    return Finding(code=code, severity=severity, node=node, message=message or f"{code} of {node}", hint="haop up")
+
+
+def event(action, outcome="done", node="db2", seconds=0.0, **more):
+    return Event(at=START + timedelta(seconds=seconds), actor="root", action=action, outcome=outcome, node=node, **more)
+
+
+def having(*findings, **changes):
+    return replace(HEALTHY, findings=findings, **changes)
+
+
+OUTAGE = having(
+    finding("no-primary", message="no node accepts writes"),
+    finding("unreachable", "db1", message="db1 does not answer: stopped"),
+    primary=None,
+    complete=False,
+)
+
+
+class Run:
+    """A tracker that observes once a second."""
+
+    def __init__(self):
+        self.tracker, self.seconds = Tracker("shop", START), 0
+
+    def messages(self, seen, seconds):
+        """None: the cluster cannot be observed."""
+        found = []
+        for _ in range(seconds):
+            now = START + timedelta(seconds=self.seconds)
+            if seen:
+                found += self.tracker.observed(Observation.from_json(seen.to_json()), now, self.seconds)
+            else:
+                found += self.tracker.unobserved("the guard does not answer", now, self.seconds)
+            self.seconds += 1
+        return found
+
+    def alerts(self, seen, seconds):
+        return [(message.alert, message.status) for message in self.messages(seen, seconds)]
+
+    def restart(self):
+        stored, self.tracker = json.dumps(self.tracker.document()), Tracker("shop", START + timedelta(days=1))
+        self.tracker.restore(json.loads(stored), START + timedelta(seconds=self.seconds))
+
+
+@pytest.mark.parametrize("alert", [each for each in ALERTS if each.selectors], ids=lambda alert: alert.name)
+def test_alert_is_sent_once_after_its_delay_and_resolved_once(alert):
+    selector = alert.selectors[0]
+    severity = Severity(selector.severity.partition("|")[0].replace(".*", "info"))
+    run, broken = Run(), having(finding(selector.code.partition("|")[0], severity=severity))
+    assert run.alerts(broken, alert.seconds) == []
+    assert run.alerts(broken, 100) == [(alert.name, "firing")]
+    assert run.alerts(HEALTHY, 100) == [(alert.name, "resolved")]
+
+
+def test_outage_message_has_place_cause_writes_loss_and_remedy():
+    failed = event("guard failover", "failed", "db1", detail="db2 does not answer")
+    run = Run()
+    _, outage = run.messages(replace(OUTAGE, events=(failed,)), 120)
+    assert (outage.title, outage.kind) == ("shop: no node accepts writes", "failure")
+    assert outage.body.splitlines() == [
+        "Cluster shop on host1, 2026-01-31 03:00:00 UTC",
+        "What: no node accepts writes",
+        "Why: db1 does not answer: stopped; the failover failed: db2 does not answer",
+        "Writes: fail: there is no primary",
+        "Lost: nothing that haop knows of",
+        "Do: haop up",
+        "More: haop explain no-primary",
+    ]
+    (solved,) = run.messages(HEALTHY, 60)
+    assert (solved.title, solved.kind) == ("shop: solved: no node accepts writes", "success")
+    assert solved.body.splitlines()[2:] == [
+        "Writes: work; db1 is the primary",
+        "Lost: nothing that haop knows of",
+        "Do: nothing to do",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("seen", "line"),
+    [
+        (having(commits_wait=True), "Writes: wait for a synchronous standby; db1 is the primary"),
+        (having(finding("disk-full", message="the disk is full")), "Writes: fail: the disk is full"),
+        (having(finding("disk-full", "db2")), "Writes: work; db1 is the primary"),
+        (having(finding("addon-down", "pooler")), "Writes: fail through pooler; db1 is the primary"),
+        (having(primary=None), "Writes: unknown: haop cannot query the primary"),
+        (having(hosts={"db2": "h2"}), "Cluster shop on h2, 2026-01-31 03:00:00 UTC"),
+        (HEALTHY, "Lost: unknown; commits that only the old primary had are not on the new one"),
+    ],
+)
+def test_failover_message_describes_the_present_cluster(seen, line):
+    (message,) = Run().messages(replace(seen, events=(event("guard failover"),)), 1)
+    assert line in message.body.splitlines()
+
+
+def test_dead_guard_resolves_nothing_also_after_a_restart():
+    run = Run()
+    assert run.alerts(OUTAGE, 30) == [("HaopNoPrimary", "firing")]
+    assert run.alerts(None, 300) == [("HaopGuardAbsent", "firing")]
+    run.restart()
+    assert run.alerts(None, 300) == []
+    assert run.alerts(OUTAGE, 300) == [("HaopGuardAbsent", "resolved")]
+    assert run.alerts(HEALTHY, 30) == [("HaopNoPrimary", "resolved")]
+
+
+@pytest.mark.parametrize(
+    ("problem", "hiding"),
+    [
+        (finding("backup-failed", "backup"), having(finding("addon-down", "backup"))),
+        (finding("offsite-failed", "offsite"), having(finding("backup-unknown", "backup"))),
+        (finding("backup-failed", "backup"), having(complete=False)),
+        (finding("application-refused"), OUTAGE),
+        (finding("unreachable", "db2"), OUTAGE),
+        (finding("disk-short"), having(finding("unreachable", "db2"))),
+        (finding("disk-short"), having(finding("disk-full"))),
+        (finding("disk-short", "db1"), having(finding("disk-short"))),
+        (finding("sync-unsatisfied", "db1"), having(finding("sync-unsatisfied", "db2"))),
+        (finding("lagging", "db2"), having(finding("not-streaming", "db2"))),
+        (finding("not-streaming", "db2"), having(finding("unreachable", "db2"))),
+        (finding("certificate-ends", severity=Severity.INFO), having(finding("certificate-ends"))),
+    ],
+)
+def test_problem_that_is_hidden_or_has_become_worse_is_not_resolved(problem, hiding):
+    run, name = Run(), alert_of(problem).name
+    assert run.alerts(having(problem), 400) == [(name, "firing")]
+    assert "resolved" not in dict(run.alerts(hiding, 400)).values()
+    assert (name, "resolved") in run.alerts(HEALTHY, 30)
+
+
+def test_information_that_becomes_a_danger_is_sent_again():
+    run = Run()
+    for severity in (Severity.INFO, Severity.ERROR):
+        assert run.alerts(having(finding("disk-short", severity=severity)), 100) == [("HaopDiskFull", "firing")]
+    assert run.alerts(having(finding("disk-short", severity=Severity.INFO)), 100) == []
+
+
+def test_short_outages_do_not_add_up_and_short_recovery_is_none():
+    run = Run()
+    for _ in range(5):
+        assert run.alerts(OUTAGE, 10) + run.alerts(having(complete=False), 2) == []
+    assert run.alerts(OUTAGE, 20) == [("HaopNoPrimary", "firing")]
+    assert run.alerts(HEALTHY, 5) + run.alerts(OUTAGE, 100) == []
+
+
+def test_each_event_is_sent_once_also_in_one_millisecond_or_recorded_late():
+    run, first = Run(), (event("guard failover", seconds=5), event("guard repaired", node="db1", seconds=5))
+    ignored = (event("up"), event("guard failover", seconds=-1))
+    assert len(run.alerts(having(events=(*ignored, *first)), 10)) == 2
+    run.restart()
+    later = (event("guard failover", node="db1", seconds=2), event("guard failover", seconds=6))
+    titles = [message.title for message in run.messages(having(events=(*ignored, *first, *later)), 10)]
+    assert titles == ["shop: db1 is the primary now", "shop: db2 is the primary now"]
+
+
+def test_only_the_alerts_of_a_running_drill_are_marked():
+    run, begun = Run(), (event(DRILL_ACTION, "begun", detail="HaopNoPrimary"),)
+    broken = replace(OUTAGE, findings=(*OUTAGE.findings, finding("etcd-full", message="etcd is full")), events=begun)
+    assert [each.title for each in run.messages(broken, 100)] == [
+        "shop: drill: no node accepts writes",
+        "shop: etcd is full",
+    ]
+    run.messages(having(events=begun), 300)  # the drill was killed, and has recorded no end
+    assert [each.title for each in run.messages(replace(OUTAGE, events=begun), 30)] == ["shop: no node accepts writes"]
+
+
+@pytest.mark.parametrize(
+    "harmless", [finding("tls-off", severity=Severity.INFO), finding("backup-disk", "backup", Severity.WARNING)]
+)
+def test_information_and_accepted_warnings_are_not_sent(harmless):
+    assert Run().alerts(having(harmless), 4000) == []
