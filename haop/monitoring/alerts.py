@@ -68,6 +68,7 @@ def _codes(code: str, severity: str = ".*") -> tuple[Selector, ...]:
 
 
 NO_PRIMARY = Alert("HaopNoPrimary", "critical", 15, "No node accepts writes", _codes("no-primary"))
+COMMITS_LOST = Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost", _codes("commits-lost"))
 NOT_STREAMING = Alert(
     "HaopStandbyNotStreaming",
     "warning",
@@ -95,7 +96,7 @@ OTHER = Alert("HaopFinding", "warning", _MINUTE, "haop status reports {{ $labels
 ALERTS = (
     NO_PRIMARY,
     Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes", _codes("two-primaries")),
-    Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost", _codes("commits-lost")),
+    COMMITS_LOST,
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour", _codes("guard-paused")),
     FAILOVER,

@@ -122,9 +122,11 @@ class ReportedRuntime(HostsRuntime):
         with suppress(ConnectionFailed):  # the reports then become stale
             (texts,) = client.read_journal(client.members(self._spec), self._project.tls, reports_prefix(self._spec))
             for text in map(bytes.decode, texts):
-                host = json.loads(text)["host"]
-                if host in self._reports and self._reports[host][0] != text:
-                    self._reports[host] = text, time.monotonic()
+                report = json.loads(text)
+                if (known := self._reports.get(report["host"])) and known[0] != text:
+                    # etcd keeps the last report of a dead host. After a start, only its own time shows its age.
+                    age = 0.0 if known[0] else max(0.0, time.time() - report["at"])
+                    self._reports[report["host"]] = text, time.monotonic() - age
         self._read_at = time.monotonic()
 
 
@@ -156,8 +158,8 @@ class _HostsSampler(Sampler):
         commands = (json.loads(holder)["command"].partition(" ")[0] for holder in holders)
         is_promoting = any(command in audit.PROMOTING_COMMANDS for command in commands)
         own = [event for event in events if event.actor != "patroni"]
-        of_patroni = () if is_promoting else (_explained(project.spec, each) for each in events if each not in own)
-        return sorted((*own, *of_patroni), key=lambda event: event.at)
+        of_patroni = [_explained(project.spec, event) for event in events if event.actor == "patroni"]
+        return sorted(own if is_promoting else own + of_patroni, key=lambda event: event.at)
 
 
 def _explained(spec: ClusterSpec, event: Event) -> Event:

@@ -7,17 +7,18 @@ from typing import Literal, NamedTuple
 
 from haop.model.finding import Finding, Severity
 from haop.model.text import elapsed, one_line, shortened
-from haop.monitoring.alerts import FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
+from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
 from haop.project import Event
 
 TEST_ACTION = "notify test"
+FAILED_FAILOVER = "guard failover", "failed"
 FIRING, RESOLVED = "firing", "resolved"
 _NOTHING = "nothing to do"
 _TITLE, _LINE = 120, 400  # characters; some services refuse a long message
 # Findings with which the application's writes fail although there is a primary.
 _WRITES_FAIL = {"application-refused", "application-read-only", "endpoint-refused", "pooler-refused"}
-_DISK_FAILS = {"disk-full", "disk-unwritable"}  # that of the primary names no node
+DISK_FAILS = {"disk-full", "disk-unwritable"}  # that of the primary names no node
 
 Kind = Literal["failure", "warning", "success", "info"]  # the values of Apprise's NotifyType
 
@@ -52,7 +53,7 @@ _EVENTS = {
         FAILOVER.name,
         may_lose=True,
     ),
-    ("guard failover", "failed"): _Text(
+    FAILED_FAILOVER: _Text(
         "no standby could replace {node}", "failure", "the guard tries again; if writes still fail: haop status"
     ),
     ("guard repaired", "done"): _Text("{node} follows the primary again", "success", _NOTHING),
@@ -121,18 +122,20 @@ def resolved(
     cluster: str, alert: Alert, finding: Finding, seen: Observation, span: tuple[datetime, datetime], *, drill: bool
 ) -> Message:
     """The message of an observed recovery; `span` is the begin and the end of the problem."""
+    is_loss = alert is COMMITS_LOST  # its finding ends by `haop acknowledge`, which brings nothing back
+    end = "closed by an operator" if is_loss else "solved"
     lines = {
-        "What": f"solved after {elapsed(*span)}: {finding.message}",
+        "What": f"{end} after {elapsed(*span)}: {finding.message}",
         "Writes": writes(seen),
-        "Lost": _loss(seen),
+        "Lost": "those commits: haop has not brought them back" if is_loss else _loss(seen),
         "Do": _NOTHING,
     }
     return Message(
         id=f"{span[1].isoformat()} {RESOLVED} {finding.code} {finding.node}",
         alert=alert.name,
         status=RESOLVED,
-        kind="success",
-        title=_title(cluster, f"solved: {finding.message}", drill=drill),
+        kind="info" if is_loss else "success",
+        title=_title(cluster, f"{end}: {finding.message}", drill=drill),
         body=_body(cluster, seen, finding.node, span[1], lines),
     )
 
@@ -147,7 +150,7 @@ def writes(seen: Observation) -> str:
     if not seen.primary:
         return "unknown: haop cannot query the primary"
     for finding in seen.findings:
-        if finding.code in _WRITES_FAIL or (finding.code in _DISK_FAILS and finding.node is None):
+        if finding.code in _WRITES_FAIL or (finding.code in DISK_FAILS and finding.node is None):
             return f"fail: {finding.message}"
         if finding.code == "addon-down" and (alert := alert_of(finding)) and alert.severity == "critical":
             return f"fail through {finding.node}; {seen.primary} is the primary"
@@ -155,14 +158,14 @@ def writes(seen: Observation) -> str:
 
 
 def _loss(seen: Observation, otherwise: str | None = None) -> str:
-    lost = (finding.message for finding in seen.findings if finding.code == "commits-lost")
+    lost = (finding.message for finding in reversed(seen.findings) if finding.code == "commits-lost")
     return next(lost, otherwise or "nothing that haop knows of")
 
 
 def _cause(seen: Observation, since: datetime) -> str:
     """Why there is no primary, and why no standby was promoted."""
     nodes = [each.message for each in seen.findings if alert_of(each) is NOT_STREAMING or each.code == "guard-paused"]
-    failed = (each for each in seen.events if (each.action, each.outcome) == ("guard failover", "failed"))
+    failed = (each for each in seen.events if (each.action, each.outcome) == FAILED_FAILOVER)
     attempts = [f"the failover failed: {each.detail}" for each in failed if (since - each.at).total_seconds() < 60]
     return "; ".join([*nodes, *attempts[-1:]])
 

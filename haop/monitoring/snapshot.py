@@ -20,7 +20,7 @@ from haop.cluster import Cluster, certificate_expiry
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import DiskFacts
-from haop.model.finding import NOT_EXAMINED, Finding, Severity
+from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, health
 from haop.model.server import Server
 from haop.model.service import Endpoint, ServiceState, State
@@ -105,11 +105,14 @@ class Snapshot:
     events: tuple[Event, ...]  # all failovers, and the other events that the notifier needs; oldest first
     drilled_at: datetime | None
     slow: SlowMetrics | None  # None before the first refresh, or if stale
+    is_overdue: bool  # refreshes have failed or hung for minutes
 
     @property
     def findings(self) -> tuple[Finding, ...]:
         """Those of `haop status`. The ones that are not about replication are at most a minute old."""
         findings = assess(self.spec, self.status)
+        if self.is_overdue:
+            return (*findings, not_examined("everything but the replication", "haop status fails or hangs"))
         if not (slow := self._current_slow):
             return findings
         cached = slow.assessment
@@ -177,6 +180,7 @@ class Sampler:
         self._is_outdated = True  # an event may have changed the slow metrics
         self._refresh_started_at = -_REFRESH_SECONDS
         self._refreshed_at = time.monotonic()  # the last completed refresh
+        self._awaited_since: float | None = None  # the first attempt after it
         self._snapshot_lock, self._refresh_lock = threading.Lock(), threading.Lock()
 
     def snapshot(self) -> Snapshot:
@@ -188,8 +192,9 @@ class Sampler:
             observed = ClusterStatus(nodes, SYSTEM_CLOCK.now())
             if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
                 self._slow = None  # for example because Docker does not answer
+            is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
             if self._refresh_is_due(topology := _topology(observed)):
-                self._is_outdated = False
+                self._is_outdated, self._awaited_since = False, self._awaited_since or time.monotonic()
                 # It may hang, as on a network disk.
                 threading.Thread(target=self.refresh_slow_metrics, args=(topology,), daemon=True).start()
             return Snapshot(
@@ -200,6 +205,7 @@ class Sampler:
                 events=tuple(self._events.values()),
                 drilled_at=self._cluster.project.last_drill_at(),
                 slow=self._slow,
+                is_overdue=is_overdue,
             )
 
     def events_after(self, known: str | None) -> Sequence[Event]:
@@ -286,7 +292,7 @@ class Sampler:
                 disks={**before, **{name: disk for name, disk in disks.items() if isinstance(disk, DiskFacts)}},
                 certificates={name: expiry for name, expiry in expiries.items() if isinstance(expiry, datetime)},
             )
-            self._refreshed_at = time.monotonic()
+            self._refreshed_at, self._awaited_since = time.monotonic(), None
 
 
 def _drill(cluster: Cluster) -> Mapping[str, float]:

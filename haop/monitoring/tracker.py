@@ -3,19 +3,32 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
+from itertools import pairwise
 from typing import Any
 
 from haop.model.finding import Finding, Severity
 from haop.monitoring import messages
-from haop.monitoring.alerts import BY_NAME, GUARD_ABSENT, NO_PRIMARY, NOT_STREAMING, OTHER, Alert, alert_of
+from haop.monitoring.alerts import (
+    BY_NAME,
+    COMMITS_LOST,
+    GUARD_ABSENT,
+    NO_PRIMARY,
+    NOT_STREAMING,
+    OTHER,
+    Alert,
+    alert_of,
+)
 from haop.monitoring.messages import Message
 from haop.monitoring.observation import Observation
+from haop.project import Event
 from haop.system.clock import scaled
 
 DRILL_ACTION = "alert drill"  # begun, with the names of its alerts as detail; done
 RECENT = timedelta(days=7)  # an observation has the events of this time
 _DRILL_LASTS = timedelta(minutes=5)  # a killed drill records no end
 _RECOVERY_SECONDS = 10.0  # a problem that returns within this time has not ended
+_FORGOTTEN_SECONDS = 120.0  # a problem that was not sent yet, and is hidden for this long, begins anew
+_RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this time
 # A node or service with one of these findings cannot be examined, so its other findings vanish without a recovery.
 _HIDING = {"unreachable", "fenced", "connections-full", "refuses-haop", "addon-down", "backup-unknown", "guard-stalled"}
 _REPORTED_BY = {"offsite": "backup"}
@@ -63,10 +76,12 @@ class Tracker:
 
     def _new_events(self, seen: Observation, now: datetime) -> Iterator[Message]:
         """By identity, not by a cursor: events can share a millisecond, or be recorded late."""
-        for event in filter(messages.is_notified, seen.events):
-            if event.at >= self._since and (key := messages.event_id(event)) not in self._events:
+        events = [event for event in seen.events if messages.is_notified(event) and event.at >= self._since]
+        for before, event in pairwise([None, *events]):
+            if event and (key := messages.event_id(event)) not in self._events:
                 self._events[key] = event.at
-                yield messages.of_event(self._cluster, event, seen)
+                if not (before and _is_retry(before, event)):
+                    yield messages.of_event(self._cluster, event, seen)
         self._events = {key: at for key, at in self._events.items() if now - at < 2 * RECENT}
 
     def _changes(self, seen: Observation, now: datetime, clock: float) -> Iterator[Message]:
@@ -75,15 +90,17 @@ class Tracker:
             problem = self._problems.setdefault(key, _Problem(alert, finding, now, first_seen=clock))
             problem.missing_since = None
             is_due = not problem.notified and clock - problem.first_seen >= scaled(alert.seconds)
-            is_worse = problem.finding.severity is Severity.INFO and finding.severity is not Severity.INFO
-            if is_due or (problem.notified and is_worse):
+            is_new_loss = alert is COMMITS_LOST and finding != problem.finding
+            if is_due or (problem.notified and (is_new_loss or _urgency(finding) > _urgency(problem.finding))):
+                problem.since = now if is_new_loss else problem.since
                 problem.notified, problem.finding, problem.drill = True, finding, alert.name in self._drilled(now)
                 yield messages.firing(self._cluster, alert, finding, seen, problem.since, drill=problem.drill)
         for key, problem in [*self._problems.items()]:
             if key in current:
                 continue
             if not problem.notified:
-                if _is_observable(problem, seen):
+                problem.missing_since = clock if problem.missing_since is None else problem.missing_since
+                if _is_observable(problem, seen) or clock - problem.missing_since >= scaled(_FORGOTTEN_SECONDS):
                     del self._problems[key]
             elif not _is_observable(problem, seen):
                 problem.missing_since = None
@@ -129,14 +146,30 @@ class Tracker:
 
 
 def _raised(seen: Observation) -> dict[tuple[str, str, str | None], tuple[Alert, Finding]]:
-    """The first finding of each alert and node. Without a primary, nodes that are down are only the cause."""
+    """The most urgent finding of each alert and node; of losses the newest.
+
+    Without a primary, nodes that are down are only the cause.
+    """
     pairs = [(alert, finding) for finding in seen.findings if (alert := alert_of(finding))]
     is_outage = any(alert is NO_PRIMARY for alert, _ in pairs)
     raised: dict[tuple[str, str, str | None], tuple[Alert, Finding]] = {}
     for alert, finding in pairs:
-        if not (is_outage and alert is NOT_STREAMING):
-            raised.setdefault(_key(alert, finding), (alert, finding))
+        known = raised.get(key := _key(alert, finding))
+        replaces = not known or alert is COMMITS_LOST or _urgency(finding) > _urgency(known[1])
+        if replaces and not (is_outage and alert is NOT_STREAMING):
+            raised[key] = alert, finding
     return raised
+
+
+def _urgency(finding: Finding) -> tuple[int, bool]:
+    """A problem is sent again if this grows, as when a disk that was short refuses writes."""
+    return -list(Severity).index(finding.severity), finding.code in messages.DISK_FAILS
+
+
+def _is_retry(before: Event, event: Event) -> bool:
+    """Whether a failover has failed once more. The guard tries every minute, for as long as the outage lasts."""
+    is_same = all((each.action, each.outcome) == messages.FAILED_FAILOVER for each in (before, event))
+    return is_same and event.at - before.at < _RETRY
 
 
 def _key(alert: Alert, finding: Finding) -> tuple[str, str, str | None]:
@@ -166,6 +199,7 @@ def _is_worse(finding: Finding, before: Finding) -> bool:
     """Whether a warning has turned into the finding of a more urgent alert."""
     successors = {
         "certificate-ends": {"certificate-ends"} if before.severity is not Severity.ERROR else set(),
+        "disk-filling": {"disk-short", *messages.DISK_FAILS},  # a full disk has no rate
         "lagging": {"not-streaming", "wal-removed", "timeline-diverged"},
         "slot-inactive": {"slot-lost"},
         "slot-growing": {"slot-lost"},

@@ -162,7 +162,7 @@ class _Sources:
         return _lines(json.dumps(self._event(event)) for event in events)
 
     def _event(self, event: Event) -> dict[str, Any]:
-        texts = ("action", "outcome", "node", "duration_seconds", "detail", "phases")
+        texts = ("action", "outcome", "node", "duration_seconds", "detail", "loss", "phases")
         return {
             "at": event.at.isoformat(timespec="milliseconds"),
             "actor": "@".join(map(self.redactor.name, str(event.actor).split("@", 1))),

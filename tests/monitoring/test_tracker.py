@@ -134,6 +134,7 @@ def test_dead_guard_resolves_nothing_also_after_a_restart():
         (finding("unreachable", "db2"), OUTAGE),
         (finding("disk-short"), having(finding("unreachable", "db2"))),
         (finding("disk-short"), having(finding("disk-full"))),
+        (finding("disk-filling", severity=Severity.INFO), having(finding("disk-full"))),
         (finding("disk-short", "db1"), having(finding("disk-short"))),
         (finding("sync-unsatisfied", "db1"), having(finding("sync-unsatisfied", "db2"))),
         (finding("lagging", "db2"), having(finding("not-streaming", "db2"))),
@@ -153,6 +154,38 @@ def test_information_that_becomes_a_danger_is_sent_again():
     for severity in (Severity.INFO, Severity.ERROR):
         assert run.alerts(having(finding("disk-short", severity=severity)), 100) == [("HaopDiskFull", "firing")]
     assert run.alerts(having(finding("disk-short", severity=Severity.INFO)), 100) == []
+
+
+def test_short_disk_that_refuses_writes_is_sent_again():
+    run, short, full = Run(), finding("disk-short"), finding("disk-full", message="the disk is full")
+    assert len(run.messages(having(short), 100)) == 1
+    (message,) = run.messages(having(short, full), 100)
+    assert "Writes: fail: the disk is full" in message.body
+    assert run.messages(having(short), 100) + run.messages(having(short, full), 100) == []
+
+
+def test_each_loss_is_sent_and_none_is_called_solved():
+    run, (first, second) = Run(), (finding("commits-lost", message=text) for text in ("loss 1", "loss 2"))
+    sent = run.messages(having(first), 100) + run.messages(having(first, second), 100) + run.messages(HEALTHY, 100)
+    assert [(each.title, each.kind) for each in sent] == [
+        ("shop: loss 1", "failure"),
+        ("shop: loss 2", "failure"),
+        ("shop: closed by an operator: loss 2", "info"),
+    ]
+    assert len({each.id for each in sent}) == 3
+    assert "Lost: nothing" not in sent[-1].body
+
+
+def test_two_short_problems_do_not_add_up_while_a_check_cannot_run():
+    run, restarting = Run(), having(finding("unreachable", "db2"), complete=False)
+    assert run.alerts(restarting, 5) + run.alerts(having(complete=False), 600) + run.alerts(restarting, 5) == []
+
+
+def test_retries_of_a_failed_failover_are_one_message():
+    run, times = Run(), (*range(0, 1800, 60), 9000)
+    events = [event("guard failover", "failed", "db1", seconds) for seconds in times]
+    counts = [len(run.messages(having(events=tuple(events[: end + 1])), 1)) for end in range(len(events))]
+    assert counts == [1, *[0] * 29, 1]
 
 
 def test_short_outages_do_not_add_up_and_short_recovery_is_none():
