@@ -12,24 +12,26 @@ import socket
 import sys
 import threading
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from haop.errors import ConnectionFailed
+from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, server
 from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE
 from haop.monitoring.notifier import Notifier, start_supervised
 from haop.monitoring.observation import Observation
 from haop.system import programs
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _SECRETS, _STATE = Path("/run/secrets"), Path("/data/haop")
 _TEMPORARY = Path("/dev/shm")  # noqa: S108 - private to the container
 _SOCKET = Path("/guard/socket")
-_STARTING = timedelta(minutes=1)  # events of this time before the very first start are notified
+_STARTING = timedelta(minutes=2)  # for a cluster to start; events of this time before the first start are notified
 
 
 class _Source(Protocol):
@@ -84,7 +86,20 @@ def main() -> None:
             start_supervised(partial(_run_exporter, port + EXPORTER_OFFSET + index, address))
     since = SYSTEM_CLOCK.now() - _STARTING
     notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
+    _await_first_primary(source)
     notifier.run(source.observation, threading.Event())
+
+
+def _await_first_primary(source: _Source) -> None:
+    """`haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts."""
+
+    def primary() -> str | None:
+        with suppress(HaopError, OSError):
+            return source.observation().primary
+        return None
+
+    with suppress(DeadlineExceeded):
+        wait_until(primary, deadline=_STARTING.total_seconds(), pause=1, waiting_for="a primary")
 
 
 def _source() -> _Source:
