@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 import requests
-from haop.agent.metrics import encoded
 
 from haop.agent import watcher
+from haop.agent.watcher import encoded
 
 MEMBERS, KEY, MB = ["etcd1", "etcd2", "etcd3"], "/haop/shop/leader", 2**20
 
