@@ -257,6 +257,11 @@ def crash(cluster: Cluster) -> None:
         cluster.runtime.kill(name)
 
 
+def write_fence_marker(cluster: Cluster, node: str, word: str) -> None:
+    """Write the marker that a fence or an interrupted rewind leaves. In a volume, the one that haop wrote is root's."""
+    run_shell_on_node(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')
+
+
 def run_shell_on_node(cluster: Cluster, node: str, script: str) -> str:
     """Run a shell script as the servers' user, with PGDATA set, bypassing haop; returns its output."""
     if isinstance(cluster.runtime, LocalRuntime):

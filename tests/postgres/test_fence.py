@@ -148,12 +148,13 @@ def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -
     """An interrupted pg_rewind has copied the primary's unfenced postgresql.auto.conf, so PostgreSQL would start."""
     old = support.primary_of(shop)
     support.streaming(shop).data.fence(old)
-    support.run_shell_on_node(shop, old, f'echo {word} >"$PGDATA.fence"; echo "{word}: why" >"$PGDATA.fence.why"')
+    support.write_fence_marker(shop, old, word)
+    support.run_shell_on_node(shop, old, f'echo "{word}: why" >"$PGDATA.fence.why"')
     with served_by_hand(shop, old):
         found = status.observe(shop)
         assert ("fence-broken", old) in {(each.code, each.node) for each in found.findings}
         support.streaming(shop).data.enforce(old)
         assert not server_on_data(shop, old)
     assert b"FENCED by haop" in (support.streaming(shop).data.read(old, _CONF) or b""), "and sealed again"
-    support.run_shell_on_node(shop, old, 'echo fenced >"$PGDATA.fence"')
+    support.write_fence_marker(shop, old, "fenced")
     reinstate(support.streaming(shop), old)

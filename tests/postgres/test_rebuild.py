@@ -53,11 +53,6 @@ def diverge_and_fail_over(cluster: Cluster, secret: str) -> tuple[str, str]:
     return old, new
 
 
-def write_fence_marker(cluster: Cluster, node: str, word: str) -> None:
-    """Write the marker that a fence or an interrupted rewind leaves next to the data directory."""
-    support.run_shell_on_node(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')
-
-
 def restarts_automatically(cluster: Cluster, node: str) -> bool:
     """Whether Docker would restart the node; always true for the local runtime."""
     if cluster.project.spec.runtime == "local":
@@ -172,7 +167,7 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
 def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Cluster) -> None:
     before = salvaged(shop)
     old, new = diverge_and_fail_over(shop, "only-the-rebuilt-node-knew-this")
-    write_fence_marker(shop, old, "rewinding")
+    support.write_fence_marker(shop, old, "rewinding")
     with pytest.raises(HaopError, match="interrupted pg_rewind") as refused:
         rejoin.rejoin(shop, old, ignore_event)
     assert refused.value.hint == f"clone it again: haop rebuild {old}"
@@ -180,13 +175,13 @@ def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Clus
     with pytest.raises(NoPrimary):
         rejoin.plan_rebuild(shop, old)
     assert start_primary(shop, new)
-    write_fence_marker(shop, old, "fenced")
+    support.write_fence_marker(shop, old, "fenced")
     summary = rejoin.rebuild(shop, old, Quiet())
     (name,) = salvaged(shop).keys() - before.keys()
     assert name in summary
     assert any(b"only-the-rebuilt-node-knew-this" in path.read_bytes() for path in salvaged(shop)[name].glob("0*"))
     shop.runtime.stop(old)
-    write_fence_marker(shop, old, "rewinding")
+    support.write_fence_marker(shop, old, "rewinding")
     support.run_shell_on_node(shop, old, 'rm "$PGDATA/global/pg_control"')
     rejoin.rebuild(shop, old, Quiet())
     assert shop.engine.observe().streams(old)

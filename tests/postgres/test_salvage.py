@@ -475,9 +475,8 @@ def test_salvage_skips_node_that_was_rejoining(folder: Path, runtime: str, word:
         cluster.runtime.kill("db1")
         second = failover.execute(cluster, None, ignore_event).node
         third = next(node for node in ("db2", "db3") if node != second)
-        support.run_shell_on_node(
-            cluster, "db1", f'echo {word} >"$PGDATA.fence"; echo why >"$PGDATA.fence.why"; {HIDE}'
-        )
+        support.write_fence_marker(cluster, "db1", word)
+        support.run_shell_on_node(cluster, "db1", f'echo why >"$PGDATA.fence.why"; {HIDE}')
         wait_until(lambda: cluster.engine.observe().streams(third), deadline=60, waiting_for=f"{third} to stream")
         support.sql(cluster, second, "CREATE TABLE late AS SELECT 1 AS id")
         cluster.runtime.kill(second)
