@@ -1,4 +1,4 @@
-"""The list of features: the only place where the core names them.
+"""The list of features, through which the core finds them.
 
 A feature is a package. The core imports these of its modules, if they exist, and only when it needs them:
 

@@ -44,7 +44,8 @@ SOONER = {
     "monitoring/alerts.py": {"_MINUTE": "4"},
     LIMITS: {
         "LONG_TRANSACTION_SECONDS": "10",
-        "SLOT_BYTES, SLOT_DISK_SHARE": "40 * 2**20, 0.25",
+        "SLOT_BYTES, SLOT_DISK_SHARE": "100 * 2**20, 0.25",
+        "DISK_SHORT_SHARE, DISK_FILLING_SHARE": "0.01, 0",  # whatever else fills this machine's disk
         "DEADLOCKS, DEADLOCKS_SECONDS": "10, 60",
         "FORCED_CHECKPOINTS, CHECKPOINTS_SECONDS": "10, 60",
     },
@@ -159,7 +160,7 @@ def paused_replay(site):
 @contextmanager
 def unused_slot(site):
     site.sql("SELECT pg_create_physical_replication_slot('unused', true)")
-    site.write_wal(50)
+    site.write_wal(110)
     yield
     site.sql("SELECT pg_drop_replication_slot('unused')")
 
