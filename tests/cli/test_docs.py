@@ -180,7 +180,7 @@ def test_paths_and_names_in_a_page_exist(page: Path) -> None:
 
 @pytest.mark.parametrize(
     "text",
-    ["`haop/engine/`", "`tests/unit/test_docs.py`", "`make chekc`", "`Engine.observed`", "`Motor`",
+    ["`haop/engine/`", "`tests/unit/test_docs.py`", "`make chekc`", "`Engine.observing`", "`Motor`",
      "```sh\npython -m pytset\n```", "```sh\npython -m pytest 'tests/cli/test_docs.py::test_it[local]'\n```"],
 )  # fmt: skip
 def test_unknown_path_or_name_is_detected(text: str) -> None:
