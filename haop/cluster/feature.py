@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 
 from haop.cluster import Cluster
-from haop.engines.base import EventCallback, Promotion, ignore_event
+from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
 from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
@@ -37,6 +37,10 @@ class Feature:
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Findings for `haop status`."""
+        return ()
+
+    def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterable[Finding]:
+        """What the new primary will not have, for the plan of a switchover. Changes nothing, and refuses nothing."""
         return ()
 
     def around_planned_stop(

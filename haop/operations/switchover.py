@@ -1,9 +1,10 @@
 """`haop switchover`: move the primary role to a standby, without data loss."""
 
 from haop.cluster import Cluster
-from haop.cluster.feature import planned_stop
+from haop.cluster.feature import features, planned_stop
 from haop.engines.base import EventCallback, Switch
 from haop.errors import NoPrimary
+from haop.model.finding import Finding
 from haop.operations import status
 from haop.system.progress import Progress
 
@@ -22,6 +23,11 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
     if problem := status.blocking_finding(cluster, status.observe(cluster)):
         raise NoPrimary(f"switchover not started: {problem.message}", hint=problem.hint)
     return chosen
+
+
+def warnings(cluster: Cluster, chosen: Switch) -> list[Finding]:
+    """What the features add to the plan."""
+    return [finding for feature in features() for finding in feature.switchover_warnings(cluster, chosen)]
 
 
 def execute(

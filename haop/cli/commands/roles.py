@@ -58,15 +58,19 @@ def switchover(
       haop switchover --dry-run
       haop switchover db2 --yes
     """
-    from haop.cli.output.console import OUT, Steps, print_json
+    from haop.cli.output.console import OUT, Steps, print_json, warn
+    from haop.cli.output.status import finding_text, findings_document
     from haop.operations import switchover as operation
 
     to = _standby(node, to)
     cluster = open_cluster(ctx, changing=None if dry_run else "switchover")
     plan = operation.plan(cluster, to)
     summary = f"stop {plan.old}, promote {plan.new}, make {plan.old} its standby"
+    warnings = operation.warnings(cluster, plan)
     waiting: tuple[str, ...] = ()
     if not dry_run:
+        for finding in warnings:
+            warn(finding.message, finding.hint)
         confirm(f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         waiting = operation.execute(cluster, plan, Steps(), lambda *_: None, force=force)
     if as_json:
@@ -76,12 +80,13 @@ def switchover(
                 "done": not dry_run,
                 "old_primary": plan.old,
                 "new_primary": plan.new,
+                "findings": findings_document(warnings),
             }
         )
+    elif dry_run:
+        OUT.print(f"plan: {summary}", *map(finding_text, warnings), sep="\n", soft_wrap=True)
     else:
-        for line in (
-            [f"plan: {summary}"] if dry_run else [f"{plan.new} is primary, {plan.old} is its standby", *waiting]
-        ):
+        for line in (f"{plan.new} is primary, {plan.old} is its standby", *waiting):
             OUT.print(line, soft_wrap=True)
 
 

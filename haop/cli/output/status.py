@@ -36,10 +36,10 @@ def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
     """The cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
     findings = sorted(assessment.findings, key=lambda finding: list(Severity).index(finding.severity))
-    return Group(_cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(_finding, findings))
+    return Group(_cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(finding_text, findings))
 
 
-def _finding(finding: Finding) -> Text:
+def finding_text(finding: Finding) -> Text:
     """A finding and its hint, in two lines."""
     text = Text.assemble((f"{finding.severity}: ", STYLES[finding.severity]), one_line(finding.message))
     if finding.hint:
