@@ -14,7 +14,7 @@ from docker.models.containers import Container
 
 INTERVAL_SECONDS, COMMAND_SECONDS, LOG_SECONDS = 5, 30, 30
 STATE_KEYS = ("Running", "Paused", "Restarting", "OOMKilled", "FinishedAt", "ExitCode", "Error")
-READ_ONLY_ERROR = re.compile(r"\S+ \S+ \S+ \[\d+\] 25006 .*\tERROR: ")  # by haop's log_line_prefix
+READ_ONLY_ERROR = re.compile(r"\S+ \S+ \S+ \[\d+\] 25006 \t[^\t]*\tERROR: ")  # by haop's log_line_prefix
 
 
 class Settings(TypedDict):
