@@ -45,16 +45,17 @@ class Recipient:
             except CommandFailed:  # its output may contain a secret
                 return False
             return True
-        apprise = _apprise()
-        if not (service := apprise.Apprise.instantiate(self.url)):
+        if not (service := _service(self.url)):
             return False
         if self.part:
             name, index = self.part
             setattr(service, name, [getattr(service, name)[index]])
+        apprise = _apprise()
         sender = apprise.Apprise()
         sender.add(service)
+        kind = getattr(apprise.NotifyType, message.kind.upper())  # an enum only since Apprise 1.9.4
         # With a format, Apprise escapes the text for services that take HTML, such as Telegram.
-        options = {"notify_type": apprise.NotifyType(message.kind), "body_format": apprise.NotifyFormat.TEXT}
+        options = {"notify_type": kind, "body_format": apprise.NotifyFormat.TEXT}
         return bool(sender.notify(title=message.title, body=message.body, **options))
 
 
@@ -87,7 +88,7 @@ def _recipients(number: int, url: str) -> list[Recipient]:
     scheme = url.partition(":")[0]
     if url.startswith(PROGRAM):
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
-    if not (service := _apprise().Apprise.instantiate(url)):
+    if not (service := _service(url)):
         return [Recipient(name=f"address {number}, which Apprise cannot read", url=url)]
     for name in _LISTS:
         found = getattr(service, name, None)
@@ -97,6 +98,15 @@ def _recipients(number: int, url: str) -> list[Recipient]:
                 for index in range(len(found))
             ]
     return [Recipient(name=f"{scheme} (address {number})", url=url, is_group=len(service) > 1)]
+
+
+def _service(url: str) -> Any:
+    """Apprise's plugin for the URL; None if Apprise cannot read it."""
+    apprise = _apprise()
+    try:
+        return apprise.Apprise.instantiate(url)
+    except Exception:  # noqa: BLE001 - any plugin's parser; one bad address must not stop the others, or be quoted
+        return None
 
 
 def _apprise() -> Any:

@@ -6,7 +6,9 @@ import logging
 import threading
 from contextlib import contextmanager
 from datetime import timedelta
+from urllib.parse import urlsplit
 
+import apprise
 import pytest
 import requests
 from apprise.plugins.telegram import NotifyTelegram
@@ -64,6 +66,27 @@ def test_webhook_gets_title_body_and_type(receiver):
     assert recipient.send(MESSAGE)
     (sent,) = receiver.messages
     assert (sent["title"], sent["message"], sent["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
+
+
+def test_type_is_sent_by_an_apprise_without_enums(receiver, monkeypatch):
+    """Before 1.9.4, `NotifyType` is a plain class with constants."""
+    monkeypatch.setattr(apprise, "NotifyType", type("NotifyType", (), {"FAILURE": apprise.NotifyType.FAILURE}))
+    (recipient,) = delivery.recipients([receiver.url])
+    assert recipient.send(MESSAGE)
+    assert [sent["type"] for sent in receiver.messages] == ["failure"]
+
+
+def test_address_whose_parser_raises_does_not_stop_the_others(receiver, monkeypatch):
+    """Older versions of Apprise raise for a bracket in the host."""
+    instantiate = apprise.Apprise.instantiate
+
+    def strict(url):
+        urlsplit(url)
+        return instantiate(url)
+
+    monkeypatch.setattr(apprise.Apprise, "instantiate", strict)
+    bad, good = delivery.recipients(["json://[::1", receiver.url])
+    assert (bad.name, bad.send(MESSAGE), good.send(MESSAGE)) == ("address 1, which Apprise cannot read", False, True)
 
 
 def test_program_gets_title_and_body(tmp_path):
