@@ -86,20 +86,20 @@ def main() -> None:
             start_supervised(partial(_run_exporter, port + EXPORTER_OFFSET + index, address))
     since = SYSTEM_CLOCK.now() - _STARTING
     notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
-    _await_first_primary(source)
+    _await_start(source)
     notifier.run(source.observation, threading.Event())
 
 
-def _await_first_primary(source: _Source) -> None:
+def _await_start(source: _Source) -> None:
     """`haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts."""
 
-    def primary() -> str | None:
+    def has_started() -> bool:
         with suppress(HaopError, OSError):
-            return source.observation().primary
-        return None
+            return source.observation().primary is not None or isinstance(source, _Guard)  # the guard starts last
+        return False
 
     with suppress(DeadlineExceeded):
-        wait_until(primary, deadline=_STARTING.total_seconds(), pause=1, waiting_for="a primary")
+        wait_until(has_started, deadline=_STARTING.total_seconds(), pause=1, waiting_for="the cluster to start")
 
 
 def _source() -> _Source:
