@@ -44,7 +44,7 @@ def _load(cluster: Cluster, node: Reachable) -> tuple[ServerStats, tuple[Slot, .
 
 
 def _disk(cluster: Cluster, node: NodeStatus, history: History) -> DiskFacts | Gap:
-    """Asking a container is slow, so a fresh sample does, unless it shows a problem: that may have been mended."""
+    """Asking a container is slow, so a fresh sample does, unless it shows a problem: that may have been solved."""
     if cluster.deployment.in_containers:
         sampled = history.fresh.disks.get(node.name) if history.fresh else None
         if sampled and not any(limits.disk([node.name], sampled, history)):

@@ -27,7 +27,7 @@ LONG_TRANSACTION_SECONDS = 900.0
 DEADLOCKS, DEADLOCKS_SECONDS = 10, 3600.0
 FORCED_CHECKPOINTS, CHECKPOINTS_SECONDS = 5, 1800.0  # a backup or a rejoin requests a few, too
 
-# The findings that can be more than information. They are no problem of replication, and a switchover may be the cure.
+# The findings that can be more than information. They are no problem of replication, and a switchover may help.
 DANGER_CODES = frozenset({"disk-short", "slot-growing", "transaction-id-age", "certificate-ends"})
 # The findings that report the same problem of a node as another one does.
 _COVERED_BY = {

@@ -1,6 +1,7 @@
 """Examines the project's folder: modes of secret files, `stack/`, files that git tracks."""
 
 import os
+import shutil
 import stat
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -149,7 +150,7 @@ def _git(project: Project) -> GitFacts | Gap:
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
     except (HaopError, OSError) as problem:
-        return Gap(f"git does not answer: {problem}", failed=True)
+        return Gap(f"git does not answer: {problem}", failed=shutil.which("git") is not None)
 
 
 # A repository's own configuration may name a program for git to run.

@@ -27,7 +27,11 @@ class GuardFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Findings about automatic failover, if haop.toml enables the guard."""
-        if not cluster.guarded or not any(status.reachable):
+        if not cluster.guarded:
+            return
+        if not any(status.reachable):
+            if not guard_hold.down_since(cluster.project):
+                yield from _paused(cluster)  # that is why the nodes are not started again
             return
         if not boot.starter(cluster.project):
             # Without a hint, which would change the exit code of `haop status --strict`.
@@ -66,13 +70,8 @@ class GuardFeature(Feature):
                 message=f"guard not working: {why}",
                 hint="replace it: haop up",
             )
-        elif pause := guard_hold.paused(cluster.project):
-            yield Finding(
-                code="guard-paused",
-                severity=Severity.INFO if pause.until else Severity.WARNING,
-                message=f"the guard is paused {pause.summary}",
-                hint="haop guard resume",
-            )
+        else:
+            yield from _paused(cluster)
 
     def after_deletion(self, cluster: Cluster) -> None:
         if (operations := cluster.engine.guard_operations) and not cluster.project.spec.adopted:  # that volume stays
@@ -84,3 +83,13 @@ class GuardFeature(Feature):
 
 
 FEATURE = GuardFeature()
+
+
+def _paused(cluster: Cluster) -> Iterator[Finding]:
+    if pause := guard_hold.paused(cluster.project):
+        yield Finding(
+            code="guard-paused",
+            severity=Severity.INFO if pause.until else Severity.WARNING,
+            message=f"the guard is paused {pause.summary}",
+            hint="haop guard resume",
+        )

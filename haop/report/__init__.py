@@ -1,4 +1,4 @@
-"""`haop report`: one archive for whoever helps, with only what a list allows.
+"""`haop report`: one archive for a support request, with only what a list allows.
 
 Begin with `parts.py`, which lists the files. `configuration.py`, `logs.py` and `redaction.py` decide what they keep.
 """

@@ -27,7 +27,9 @@ def explain(*words: str, code: int = 0) -> str:
     return result.output
 
 
-@pytest.mark.parametrize("typed", [["no-primary"], ["NO_PRIMARY"], ["no", "primary"], ["[no-primary]"]])
+@pytest.mark.parametrize(
+    "typed", [["no-primary"], ["NO_PRIMARY"], ["no", "primary"], ["[no-primary]"], ["HaopNoPrimary"]]
+)
 def test_a_code_prints_its_section_and_no_other(typed: list[str]) -> None:
     text = explain(*typed)
     assert "error. No node accepts writes." in text

@@ -11,7 +11,7 @@ from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.guard import process
 from haop.model.service import Service, State
-from haop.operations import rejoin
+from haop.operations import rejoin, status
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
@@ -184,6 +184,16 @@ def test_paused_guard_is_idle_until_resumed(shop: Cluster) -> None:
         writers.await_writes()
         await_healthy(shop)
     assert not writers.lost()
+
+
+def test_pause_is_reported_while_no_node_answers(shop: Cluster) -> None:
+    guard_hold.pause(shop.project, None, "a test")
+    with guard_hold.hold(shop.project, "test"):
+        for name in (support.primary_of(shop), *(node.name for node in shop.project.spec.nodes)):
+            shop.runtime.stop(name)
+    assert {"no-primary", "guard-paused"} <= {finding.code for finding in status.observe(shop).findings}
+    guard_hold.resume(shop.project)
+    await_healthy(shop)
 
 
 def test_wall_clock_jump_does_not_affect_pause(shop: Cluster) -> None:

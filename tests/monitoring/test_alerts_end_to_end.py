@@ -163,6 +163,9 @@ def unused_slot(site):
     site.write_wal(110)
     yield
     site.sql("SELECT pg_drop_replication_slot('unused')")
+    # The archive renews its slot on a standby only every five minutes: too late for the lowered limit.
+    advance = "SELECT pg_replication_slot_advance(slot_name, pg_last_wal_replay_lsn()) FROM pg_replication_slots"
+    support.sql(site.cluster, support.standby_of(site.cluster), advance)
 
 
 @contextmanager
@@ -275,6 +278,7 @@ class Row:
     without: tuple[str, ...] = ()  # channels that cannot have it
 
 
+END = "(solved|closed by an operator): "
 ONE_MACHINE = ("notify-hosts",)
 TABLE = [
     Row("test", notify_test, {"HaopAlertTest": "a test"}),
@@ -355,7 +359,7 @@ def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
     def sent(alert, prefix=""):
         pattern = f"{name}: {prefix}{row.titles[alert]}"
         titles = ((each, each["title"]) for each in site.receiver.messages[before:])
-        return [each for each, title in titles if re.match(pattern, title) and (prefix or "solved: " not in title)]
+        return [each for each, title in titles if re.match(pattern, title) and (prefix or not re.search(END, title))]
 
     def await_all(names, prefix=""):
         with suppress(DeadlineExceeded):
@@ -368,8 +372,8 @@ def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
         repair.callback(fault.__exit__, None, None, None)  # also after a failure: the rows share the cluster
         await_all(row.titles)
         if row.name not in {"deadlocks", "endpoint died"}:  # these end by themselves
-            assert not [each for each in row.titles if sent(each, "solved: ")]
-    await_all([each for each in row.titles if alerts[each].selectors], "solved: ")
+            assert not [each for each in row.titles if sent(each, END)]
+    await_all([each for each in row.titles if alerts[each].selectors], END)
     for alert in row.titles:
         (message,) = sent(alert)
         head, *lines = message["message"].splitlines()

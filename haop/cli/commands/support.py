@@ -1,4 +1,4 @@
-"""explain, report: what a code means; an archive for whoever helps."""
+"""explain, report: what a code means; an archive for a support request."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -31,13 +31,20 @@ def explain(
       haop explain
     """
     import itertools
+    import re
     import shutil
     import textwrap
 
     from haop import manual
     from haop.cli.output.console import print_json
+    from haop.monitoring import alerts
 
-    found = manual.explain(" ".join(code)) if code else manual.explanations()
+    found = manual.explanations()
+    if code:
+        typed = " ".join(code)
+        selectors = alerts.BY_NAME[typed].selectors if typed in alerts.BY_NAME else ()
+        patterns = [each.code for each in selectors if each.code != ".*"]
+        found = [e for e in found if any(re.fullmatch(each, e.code) for each in patterns)] or manual.explain(typed)
     width = max(min(shutil.get_terminal_size().columns, 100), 20)
     if as_json:
         entries = [{"code": e.code, "chapter": e.chapter, "page": e.page, "markdown": e.markdown} for e in found]
@@ -61,7 +68,7 @@ def report(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Write an archive for whoever helps you, without secrets.
+    """Write an archive for a support request, without secrets.
 
     It has the configuration, status, doctor, events, logs, drills and versions; no password, key, query or row. Names
     and addresses of machines, roles and databases stay. It changes nothing, sends nothing and overwrites no file.
