@@ -50,8 +50,10 @@ def offsite_contents(cluster: Cluster) -> Sequence[Line]:
         return store.lines()
 
 
-def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:
+def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable: bool = False) -> Backup:
     """Take a base backup; from PostgreSQL 17 on an incremental one, unless `full`.
+
+    With `unless_restorable`, a backup that the schedule is just taking is returned instead.
 
     Raises:
         Refused: there is no repository, or its service does not run.
@@ -59,7 +61,8 @@ def take(cluster: Cluster, progress: Progress, *, full: bool) -> Backup:
     """
     service = BackupService.of(cluster)
     with audited(cluster.project, "backup") as outcome, progress.step("take a backup"):
-        backup = repository.parse_backup(service.run("take", *(["full"] if full else [])).splitlines()[-1])
+        kind = ["first"] if unless_restorable else ["full"] if full else []
+        backup = repository.parse_backup(service.run("take", *kind).splitlines()[-1])
         outcome.detail = f"{backup.id}, {backup.kibibytes // 1024} MiB"
     return backup
 

@@ -12,6 +12,7 @@ from haop.model.service import State
 
 _MARK = "system_identifier"  # see backup.sh
 _FETCHING = "fetching"  # see offsite.sh
+_SWITCHING = "switching"  # see former.sh
 # Entries left by an interrupted initialisation, or found on a new disk.
 _EXPECTED_ENTRIES = {
     "README.txt",
@@ -19,6 +20,10 @@ _EXPECTED_ENTRIES = {
     "backups",
     "abandoned",
     "segment_size",
+    "version",
+    "ended",
+    "relatives",
+    "former",
     "points",
     "undone",
     "lost+found",
@@ -46,6 +51,8 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
     if not restoring and _has(folder, _FETCHING, if_denied=False):
         raise Refused(f"{folder} was being filled from the offsite store", hint="to resume: haop up --from-backup")
+    if _has(folder, _SWITCHING, if_denied=False):
+        raise Refused(f"an upgrade was interrupted while it changed {folder}", hint="repeat that haop upgrade")
     if not has_backups(folder):
         if unexpected := sorted(each.name for each in folder.iterdir() if _is_unexpected(each.name)):
             hint = "the backups need a folder of their own: create an empty one"

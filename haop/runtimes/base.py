@@ -136,6 +136,7 @@ class Runtime(Protocol):
             arguments: the script's arguments.
             report: receives each line of stderr.
             node: put `HAOP_PLACE` next to this node's data directory; None: the data are deleted at the end.
+                The service's own name: the script may write to the service's volume.
 
         Raises:
             HaopError: the script failed; includes its last lines.

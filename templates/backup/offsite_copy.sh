@@ -5,8 +5,9 @@ serve() {
     while :; do
         repeat_each_minute choose_line
         repeat_each_minute copy_backups &
+        repeat_each_minute copy_former &
         repeat_each_minute copy_wal
-        wait "$!"
+        wait
         rm -f "$state"/lost "$state"/wal* "$state"/backups* "$state/partial"
     done &
     wait
@@ -17,7 +18,7 @@ repeat_each_minute() {  # a function; returns when the line is lost
     until [ -f "$state/lost" ]; do
         begun=$(date +%s) pause=60
         if [ ! "$said" ]; then failing=$begun; fi
-        if [ ! -f "$repository/system_identifier" ] || [ -f "$repository/fetching" ]; then  # no repository yet
+        if [ ! -f "$repository/system_identifier" ] || [ -f "$repository/fetching" ] || [ -f "$repository/switching" ]; then  # no repository yet
             pause=2
         elif "$1" 2>"$state/$1.errors"; then
             if [ "$said" ]; then log_line LOG "$1: works again"; fi
@@ -148,6 +149,11 @@ has_wal() {  # timeline, LSN, seconds since 1970
         { grep -qs "^${last}[.]partial" "$state/partial" && [ "$(stat -c %Y "$state/partial")" -gt "${3%.*}" ]; }
 }
 
+copy_metadata() {
+    rclone copy "$repository" "$here" --max-depth 1 </dev/null \
+        --include '/{README.txt,segment_size,points,undone,drilled,version,ended,system_identifier}'
+}
+
 copy_backups() {
     if ! prune_store; then log_line WARNING 'what the schedule has removed here stays in the store: may the key delete?'; fi
     refresh_listing backups || return 1
@@ -156,7 +162,7 @@ copy_backups() {
         case $id in *[!0-9TZ]*) continue ;; esac
         if [ -f "$info" ] && [ -d "$repository/backups/$id" ]; then copy_backup || return 1; fi
     done
-    rclone copy "$repository" "$here" --max-depth 1 --include '/{README.txt,segment_size,points,undone,drilled}' || return 1
+    copy_metadata || return 1
     write_status backups "$(sed -n 's/[.]info$//p' "$state/backups" | sort | tail -n 1)"
 }
 

@@ -47,7 +47,7 @@ download() {  # lines of $state/objects, from the input; a folder, in which the 
     done <"$state/wanted"
 }
 
-small='(^|/)(writer|points|undone|drilled|segment_size|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
+small='(^|/)(writer|points|undone|drilled|segment_size|version|ended|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
 
 objects_of_line() {  # a line's name: prints its entries of $state/objects. Sets prefix
     if [ "$1" = original ]; then prefix=; else prefix=lines/$1/; fi
@@ -72,7 +72,7 @@ fetch() {  # line, the name of a segment, IDs
     start_fetch
     for _ in 1 2; do  # a cluster that still runs may have replaced a partial segment by the whole one meanwhile
         find_objects
-        { missing_objects first " $* "; grep '^system_identifier ' "$state/objects" || true; } >"$state/missing"
+        { missing_objects first " $* "; grep -E "^(lines/$each/)?system_identifier " "$state/objects" || true; } >"$state/missing"
         fetch_missing
     done
 }
@@ -106,8 +106,13 @@ fetch_missing() {
     if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
     rm -rf "$repository/.fetch"
     download "$repository/.fetch" <"$state/missing"
+    # The top of the store has the identifier of the first cluster. A line has its own since format 5.
+    if [ "$prefix" ] && [ -f "$repository/.fetch/system_identifier" ]; then
+        mkdir -p "$repository/.fetch/$prefix"
+        if [ -f "$repository/.fetch/${prefix}system_identifier" ]; then name=relatives; else name=system_identifier; fi
+        mv "$repository/.fetch/system_identifier" "$repository/.fetch/$prefix$name"
+    fi
     move_into_repository "$repository/.fetch${prefix:+/${prefix%/}}"
-    if [ -f "$repository/.fetch/system_identifier" ]; then mv -f "$repository/.fetch/system_identifier" "$repository/"; fi
     rm -rf "$repository/.fetch"
 }
 
@@ -152,5 +157,5 @@ discard() {
         refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
     fi
     cd "$repository"
-    rm -rf backups wal abandoned points undone drilled damaged segment_size system_identifier README.txt .fetch fetching
+    rm -rf backups wal abandoned points undone drilled damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
 }

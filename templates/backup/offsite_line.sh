@@ -3,7 +3,9 @@
 # another token there, or that was restored, starts a new line.
 
 # Refuses a store with the files of another cluster or of another password: the files could not be distinguished.
-require_own_store() {
+# The file "relatives" names the clusters that upgrades have made of each other; they share a store.
+require_own_store() {  # sets upgraded, if the top of the store is that of a relative
+    upgraded=
     list_store "store:$HAOP_STORE/" >"$state/root" || return 1
     if [ ! -s "$state/root" ]; then
         upload "$repository/system_identifier" closed:system_identifier
@@ -19,7 +21,9 @@ require_own_store() {
         return 1
     fi
     theirs=$(rclone cat closed:system_identifier) || return 1
-    if [ "$theirs" != "$(cat "$repository/system_identifier")" ]; then
+    if [ "$theirs" = "$(cat "$repository/system_identifier")" ]; then return; fi
+    upgraded=yes
+    if ! grep -qsxF -e "$theirs" "$repository/relatives"; then
         echo "ERROR : $HAOP_STORE has the backups of another cluster: choose another prefix" >&2
         return 1
     fi
@@ -55,13 +59,13 @@ LINE
     use_line "${line:-original}"
     born=${born:-0}
     found=$(stored_token) || return 1
-    if is_taken; then
+    if is_taken || { [ "$upgraded" ] && [ "$line" = original ]; }; then
         born=$(date +%s) found=
         use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
         log_line LOG "this cluster copies to a line of its own: $line"
     fi
     token=${found:--}
-    rotate_token && rm -f "$repository/offsite.restored"
+    rotate_token && rm -f "$repository/offsite.restored" && copy_metadata
 }
 
 rotate_token() {
@@ -88,6 +92,7 @@ verify_line() {  # before uploads; fails if another cluster has written to the l
 
 detect_other_writers() {  # other clusters that have written to the store since this cluster's line started
     rclone cat closed: --include /writer --include '/lines/*/writer' </dev/null >"$state/writers" || return 1
-    rival=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v line="$line" -v born="$born" '$1 != line && $3 > born + 0 { print $3, $1 }' | sort -n | tail -n 1)
+    rival=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v ours=" $line $(former_lines | tr '\n' ' ') " -v born="$born" '
+        !index(ours, " " $1 " ") && $3 > born + 0 { print $3, $1 }' | sort -n | tail -n 1)
     if [ "$rival" ]; then write_status rival "$rival"; else rm -f "$repository/offsite.rival"; fi
 }

@@ -26,7 +26,7 @@ expired_backups() { retention | awk '$2 == "doomed" { print $1 }'; }
 
 prune() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
-    if [ "${1:-}" = doomed ]; then expired_backups; return; fi
+    if [ "${1:-}" = doomed ]; then expired_backups; expired_histories; return; fi
     require_writer
     lock_backups || refuse 'another backup is running, or backups are being removed'
     exec 8<"$backups"
@@ -46,6 +46,7 @@ prune() {
     fi
     if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | write_file "$repository/offsite.removed" || true; fi
     prune_abandoned
+    prune_histories
 }
 
 prune_wal() {  # deletes WAL before the window, except the WAL of the backups marked "alone"

@@ -3,7 +3,8 @@
 receive() {
     trap 'exit 0' INT TERM
     trap stop_all EXIT
-    init_repository anew
+    # README.txt names the version of the backups, which need not be that of this script.
+    if [ "$(cat "$repository/version" 2>/dev/null)" = "$major" ]; then init_repository anew; else init_repository; fi
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
     while sleep 10 && script_is_running; do sh "$0" tend || true; done &
     while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &
@@ -36,6 +37,7 @@ stop_all() {  # stops the whole process group
 }
 
 init_repository() {
+    require_switched
     if ! mkdir -p "$wal" "$backups"; then refuse "cannot write to $repository: is its disk mounted?"; fi
     if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { print_readme | write_file "$repository/README.txt"; } 2>/dev/null || true; fi
 }

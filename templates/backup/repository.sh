@@ -6,7 +6,8 @@ if [ "${1:-}" = in ]; then
     shift 2
 fi
 bin=${HAOP_BINDIR:+$HAOP_BINDIR/}
-repository=$HAOP_REPOSITORY$within
+export HAOP_REPOSITORY="$HAOP_REPOSITORY$within"  # also for the calls of this script by itself
+repository=$HAOP_REPOSITORY
 wal=$repository/wal
 backups=$repository/backups
 received=$repository/received
@@ -132,16 +133,24 @@ now() {  # Unix time with a fraction: whole seconds cannot order events
     echo "$at"
 }
 
+find_backup() {  # ID: sets backups to the folder that has it, which may be that of a former history
+    for folder in "$repository"/former/*/backups; do
+        if [ ! -d "$backups/$1" ] && [ -d "$folder/$1" ]; then backups=$folder; fi
+    done
+    require_backup "$1"
+}
+
 require_backup() { if [ ! -d "$backups/$1" ]; then refuse "there is no backup $1"; fi; }
-keep() { require_backup "$1" && : >"$backups/$1.keep"; }
-unkeep() { require_backup "$1" && rm -f "$backups/$1.keep"; }
+keep() { find_backup "$1" && : >"$backups/$1.keep"; }
+unkeep() { find_backup "$1" && rm -f "$backups/$1.keep"; }
 drilled() { echo "$1" | write_file "$repository/drilled"; }  # the last backup that a drill has restored is not pruned
 point() { append "$repository/points" "$2 $(now) $1 $3"; }
 undone() { append "$repository/undone" "$1 $(now) $2"; }
 damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | write_file "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
 
 restored() {  # a restored cluster takes over this repository; offsite.sh starts a new line for it
-    rm -f "$repository/offsite.copied" "$repository/offsite.backups" "$repository/offsite.rival" "$repository"/offsite.failed-* || true
+    rm -f "$repository/offsite.copied" "$repository/offsite.backups" "$repository/offsite.rival" "$repository"/offsite.failed-* \
+        "$repository/ended" || true
     # If this file cannot be written, offsite.sh cannot write either.
     touch "$repository/offsite.restored" || true
     if [ -e "$repository/fetching" ]; then rm "$repository/fetching"; fi
@@ -178,6 +187,7 @@ state() {  # with "alone": of a repository whose cluster is not this one, or is 
     fi
     echo "place $repository"
     if [ -f "$repository/fetching" ] || [ -z "$(find "$wal" "$backups" -type f 2>/dev/null | head -n 1)" ]; then echo 'empty yes'; fi
+    former_histories | sed 's/^/former /'
     health checked
     print_catalogue "$repository"
     segment_size

@@ -11,6 +11,10 @@ take() {  # prints the new backup's line of list_backups
     if ! lock_backups; then flock 9; fi  # a scheduled backup may be running
     require_writer
     identify_primary
+    if [ "${1:-}" = first ] && [ "$(newest_restorable)" ]; then  # the schedule has taken it meanwhile
+        list_backups | grep "^$(newest_restorable) "
+        return
+    fi
     rm -rf "$backups"/.[0-9]*
     id=$(timestamp_ago 0)
     if [ -e "$backups/$id" ]; then  # two in one second

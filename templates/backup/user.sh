@@ -2,7 +2,7 @@
 
 chown_repository() {
     # Its files belong to another user if they were copied, or if the image was changed. A folder with foreign files keeps its owner.
-    if [ -f "$HAOP_REPOSITORY/system_identifier" ]; then
+    if [ -f "$HAOP_REPOSITORY/system_identifier" ] || [ -f "$HAOP_REPOSITORY/switching" ]; then
         if [ "$(find "$HAOP_REPOSITORY" -maxdepth 2 ! -user postgres | head -n 1)" ]; then
             find "$HAOP_REPOSITORY" ! -user postgres -exec chown -h postgres:postgres {} +
         fi
@@ -15,6 +15,7 @@ if [ "$image" ] && [ "$(id -u)" = 0 ]; then
     if [ "${HAOP_PLACE:-}" ]; then
         mkdir -p "${HAOP_PLACE%/*}"
         chown -h postgres:postgres "${HAOP_PLACE%/*}"
+        if [ "$1" = switch ]; then chown_repository; fi  # the new image may have another user
     else
         chown_repository || true  # a repository that is mounted read-only can still be restored
         mkdir -p "$HAOP_SECRETS"

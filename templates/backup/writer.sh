@@ -24,12 +24,16 @@ ANSWER
     if [ -f "$repository/fetching" ]; then
         refuse "$repository was being filled from the offsite store: to go on, down --volumes, then up --from-backup"
     fi
+    require_switched
     known=$(cat "$repository/system_identifier" 2>/dev/null || true)
     if [ -z "$known" ]; then
         if had_archive; then : >"$repository/anew"; fi
         echo "$system" | write_file "$repository/system_identifier" || return 1
     elif [ "$system" != "$known" ]; then
         refuse "$repository has the backups of another cluster (system identifier $known): choose another folder in haop.toml"
+    fi
+    if [ ! -s "$repository/version" ] && answer=$(primary_command 'SHOW server_version_num'); then
+        echo "$((answer / 10000))" | write_file "$repository/version" 2>/dev/null || true
     fi
     if [ "$patroni" ] && ! had_archive; then printf '%s\n' "$system" >/etc/haop/.archived; fi
 }
@@ -71,7 +75,7 @@ displace_rehearsal() {
     other=$repository/displaced/${theirs% *}
     if [ ! -d "$other" ]; then
         rm -rf "$repository/.displaced" && mkdir -p "$repository/.displaced" "${other%/*}" || return 1
-        for name in wal backups abandoned points undone segment_size system_identifier README.txt; do
+        for name in wal backups abandoned points undone segment_size system_identifier version README.txt; do
             if [ -e "$repository/$name" ]; then cp -al "$repository/$name" "$repository/.displaced/" || return 1; fi
         done
         find "$repository/.displaced" -name '*.partial' -exec sh -c 'cp -p "$1" "$1.own" && mv "$1.own" "$1"' - {} \; &&

@@ -48,7 +48,7 @@ def run_isolated(
         arguments: the script's arguments.
         report: receives each line of stderr.
         data: the data directory of a node.
-        node: put `HAOP_PLACE` next to this node's data directory.
+        node: put `HAOP_PLACE` next to this node's data directory; the service's name: use its container's mounts.
         folders: the mounts with the script and the passwords, from source to target.
     """
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
@@ -64,6 +64,6 @@ def run_isolated(
         report,
         environment={**service.environment, **more},
         volumes_from=node,
-        folders={**folders, service.volume.target: service.volume.target},
+        folders={} if node == service.name else {**folders, service.volume.target: service.volume.target},
         capabilities=service.capabilities,
     )

@@ -1,0 +1,87 @@
+# --- Former histories. An upgrade to another major version makes a cluster with another system identifier. The backups and
+# the WAL of the one that has stopped are then a complete repository in former/, named after its identifier.
+
+history_files='wal backups abandoned received points undone damaged drilled segment_size version ended current anew failed
+    untried tried scheduled README.txt offsite.begun offsite.line offsite.restored offsite.removed offsite.aside offsite.going
+    offsite.backups'
+
+move_history() {  # from, to: all files but system_identifier
+    for name in $history_files; do
+        if [ -e "$1/$name" ]; then mv -T "$1/$name" "$2/$name"; fi
+    done
+}
+
+# Makes the repository that of the cluster with this identifier; the services must not run. The file system_identifier leaves
+# last and returns first, so that a later call can complete or reverse one that was killed.
+switch() {  # system identifier
+    known=$(cat "$repository/system_identifier" 2>/dev/null || true)
+    own=$repository/former/$1
+    if [ "$known" = "$1" ] && [ ! -e "$own" ] && [ ! -e "$repository/switching" ]; then return; fi
+    exec 9<"$repository"  # see lock_backups
+    if type flock >/dev/null 2>&1; then flock 9; fi
+    : >"$repository/switching"
+    flush "$repository"
+    if [ "$known" ] && [ "$known" != "$1" ]; then set_history_aside "$1"; fi
+    if [ -f "$own/system_identifier" ]; then mv "$own/system_identifier" "$repository/"; fi
+    if [ -d "$own" ]; then
+        flush "$repository"
+        move_history "$own" "$repository"
+        rm -rf "$own"
+    elif [ ! -f "$repository/system_identifier" ]; then
+        echo "$1" | write_file "$repository/system_identifier"
+    fi
+    echo "$major" | write_file "$repository/version"
+    if [ -f "$repository/ended" ]; then echo - | write_file "$repository/ended"; fi  # the store may not allow to delete it
+    rm -rf "$repository/trial" "$repository/checked" "$repository/slots" "$repository/offsite.copied" "$repository/offsite.rival" \
+        "$repository"/offsite.failed-*
+    flush "$repository"
+    rm "$repository/switching"
+}
+
+require_switched() {
+    if [ -e "$repository/switching" ]; then refuse "an upgrade was interrupted while it changed $repository: repeat that haop upgrade"; fi
+}
+
+set_history_aside() {  # the identifier of the next one
+    case $known in *[!0-9]*) refuse "$repository/system_identifier is damaged" ;; esac
+    aside=$repository/former/$known
+    mkdir -p "$aside"
+    rm -f "$aside/offsite.finished"
+    { cat "$repository/relatives" 2>/dev/null || true; printf '%s\n' "$known" "$1"; } | sort -u | write_file "$repository/relatives"
+    cp "$repository/relatives" "$aside/"
+    move_history "$repository" "$aside"
+    if [ ! -f "$aside/version" ]; then  # the service was started by an older haop
+        sed -n '1s/.* only PostgreSQL \([0-9]*\),.*/\1/p' "$aside/README.txt" 2>/dev/null | write_file "$aside/version"
+    fi
+    now | write_file "$aside/ended"
+    flush "$repository"
+    mv "$repository/system_identifier" "$aside/"
+}
+
+former_histories() {  # prints their names
+    for folder in "$repository"/former/[0-9]*; do if [ -f "$folder/system_identifier" ]; then echo "${folder##*/}"; fi; done
+}
+
+# Prints the former histories that ended more than HAOP_KEEP ago, and have no kept backup; none while the present one has no backup.
+expired_histories() {
+    if [ ! -d "$repository/former" ] || [ -z "$(newest_restorable)" ]; then return; fi
+    former_histories | while read -r name; do
+        if [ "$(find "$repository/former/$name/backups" -maxdepth 1 -name '*.keep' 2>/dev/null)" ]; then continue; fi
+        awk -v before="$(($(date -u +%s) - HAOP_KEEP))" -v name="former/$name" \
+            'NR == 1 && /^[0-9]+([.][0-9]+)?$/ && int($1) <= before { print name }' "$repository/former/$name/ended" 2>/dev/null || true
+    done
+}
+
+prune_histories() {  # prints those that it has removed
+    rm -rf "$repository/former/.expired"
+    expired_histories | while read -r name; do
+        if [ -d "$repository/$name/backups" ] && type flock >/dev/null 2>&1; then
+            exec 7<"$repository/$name/backups"
+            flock -n 7 || continue  # a restore is reading it
+        fi
+        if [ -f "$repository/$name/offsite.line" ]; then cut -d ' ' -f 1 "$repository/$name/offsite.line" >>"$repository/offsite.expired" || true; fi
+        mv "$repository/$name" "$repository/former/.expired"
+        rm -rf "$repository/former/.expired"
+        echo "$name"
+    done
+}
