@@ -20,10 +20,11 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.errors import HaopError
+from haop.postgres.binaries import installation
 from haop.system.clock import TIME_SCALE
 from tests import support
 from tests.tiers.groups import group
-from tests.tiers.versions import NEWEST, OLDEST
+from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 
 # In the environment, so that parallel test workers have the same values.
 os.environ.pop("COLUMNS", None)  # haop's output has the same width wherever tests run
@@ -152,6 +153,23 @@ def require(major: int, runtime: str = "local") -> int:
     elif major not in support.installed_majors():
         pytest.skip(f"PostgreSQL {major} is not on this machine")
     return major
+
+
+def require_bindir(major: int) -> Path:
+    """The programs of any version, also of one that haop does not find by itself; skips the test without them."""
+    if major in support.installed_majors():
+        return installation(major).bindir
+    if not (found := MORE_POSTGRES / str(major) / "bin").is_dir():
+        pytest.skip(f"PostgreSQL {major} is not on this machine (.ci/more-postgres installs it)")
+    return found
+
+
+def require_image(major: int) -> str:
+    """The name of an image of any version; skips the test without one."""
+    require_compose()
+    here = support.compose_images()
+    found = [name for name in (f"postgres:{major}", f"haop-test-postgres:{major}") if name in here]
+    return found[0] if found else pytest.skip(f"no image of PostgreSQL {major} (see .ci/more-postgres)")
 
 
 def hosts_skip_reason() -> str | None:

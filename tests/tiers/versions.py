@@ -1,3 +1,8 @@
 """The versions of PostgreSQL that tests run on."""
 
+import os
+from pathlib import Path
+
 OLDEST, NEWEST = 15, 18
+# Further versions, as MAJOR/bin; .ci/more-postgres puts them there.
+MORE_POSTGRES = Path(os.environ.get("HAOP_TEST_POSTGRES", "/var/tmp/haop-postgres"))  # noqa: S108
