@@ -8,6 +8,8 @@ Line"). haop sets nothing in an application's session.
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from haop.model.versions import nearest
+
 # A standby must have at least the primary's value of these (PostgreSQL's documentation, "Hot Standby", 27.4.3).
 HOT_STANDBY_LIMITS = frozenset(
     {
@@ -123,12 +125,13 @@ class Restarts:
 
 def session_settings(major: int) -> Mapping[str, str]:
     """The settings of a session of any of haop's roles on a server of that major version."""
-    return {**_COMMON, **({"transaction_timeout": "0"} if major >= 17 else {})}
+    return {**_COMMON, **({"transaction_timeout": "0"} if nearest(major).transaction_timeout else {})}
 
 
 def superuser_settings(major: int) -> Mapping[str, str]:
-    """The settings of a superuser's session. From 17 on, a login event trigger may refuse sessions."""
-    return {**session_settings(major), **_SUPERUSER, **({"event_triggers": "off"} if major >= 17 else {})}
+    """The settings of a superuser's session. A login event trigger may refuse sessions."""
+    triggers = {"event_triggers": "off"} if nearest(major).login_triggers else {}
+    return {**session_settings(major), **_SUPERUSER, **triggers}
 
 
 def psql_settings(*, superuser: bool, public: bool) -> Mapping[str, str]:

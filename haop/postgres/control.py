@@ -6,12 +6,15 @@ from pathlib import PurePosixPath
 
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
+from haop.model.versions import VERSIONS, UnknownFormat
 
 PATH = PurePosixPath("global/pg_control")
 
-# ControlFileData of pg_control.h, the same from 15 to 18: system identifier, versions, state, time, last checkpoint;
-# from the copy of the checkpoint its redo position and timeline; then minRecoveryPoint and its timeline.
-_HEAD = struct.Struct("<QIIi4xqQQI84xQI")
+# ControlFileData of pg_control.h: system identifier, version of the file, state, last checkpoint, and from the copy of
+# the checkpoint its timeline. The place of minRecoveryPoint and its timeline depends on the version.
+_HEAD = struct.Struct("<QI4xi12xQ8xI")
+_MIN_RECOVERY = struct.Struct("<QI")
+_OFFSETS = {each.control_version: each.min_recovery_offset for each in VERSIONS.values()}
 _SHUT_DOWN, _SHUT_DOWN_IN_RECOVERY, _IN_ARCHIVE_RECOVERY = 1, 2, 5  # DBState
 
 
@@ -33,11 +36,15 @@ def parse(content: bytes) -> ControlFile:
 
     Raises:
         HaopError: the file is truncated.
+        UnknownFormat: it is of a version that haop does not know.
     """
-    if len(content) < _HEAD.size:
+    if len(content) < max(_OFFSETS.values()) + _MIN_RECOVERY.size:
         hint = "the data directory is damaged; clone it again: haop rebuild NODE"
         raise HaopError("the control file is truncated", hint=hint)
-    system, *_, state, _, checkpoint, _, timeline, needed, needed_timeline = _HEAD.unpack_from(content)
+    system, version, state, checkpoint, timeline = _HEAD.unpack_from(content)
+    if version not in _OFFSETS:
+        raise UnknownFormat("the control file", f"version {version}")
+    needed, needed_timeline = _MIN_RECOVERY.unpack_from(content, _OFFSETS[version])
     # A primary that is stopped during crash recovery is "shut down in recovery", too. It has no minimum recovery
     # position once it has written a checkpoint.
     standby = state == _IN_ARCHIVE_RECOVERY or (state == _SHUT_DOWN_IN_RECOVERY and bool(needed))

@@ -15,9 +15,9 @@ from haop.model.config.sections import OWN_PARAMETERS, layout
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
 from haop.model.settings import quorum
+from haop.model.versions import SUPPORTED, VERSIONS
 from haop.system.files import shipped
 
-# The builtin provider sorts the same on every machine, with any C library; PostgreSQL 17 introduced it.
 _LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"
 _LOCALE_OLDER = "--locale=C.UTF-8"
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
@@ -25,7 +25,7 @@ _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 def locale(postgres: int) -> str:
     """The options of initdb for texts that sort the same on every machine."""
-    return _LOCALE_BUILTIN if postgres >= 17 else _LOCALE_OLDER
+    return _LOCALE_BUILTIN if VERSIONS[postgres].builtin_locale else _LOCALE_OLDER
 
 
 def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
@@ -40,16 +40,18 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
+    version = VERSIONS[spec.postgres]
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
+        "version": version,
         "nodes": [{"name": name, "host": endpoint.host, "port": endpoint.port} for name, endpoint in endpoints.items()],
         "most_nodes": NODES_AT_MOST,
         "locale": locale(spec.postgres),
         "networks": networks,
         "host": "hostssl" if spec.require_tls else "host",
         "parameters": spec.parameters,
-        "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and spec.postgres >= 17,
+        "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and version.incremental_backups,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
         "container": spec.deployment.in_containers,
         "patroni": bool(spec.hosts),
@@ -147,6 +149,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
     toml = environment.get_template("project/haop.toml.j2").render(
         name=spec.name,
         postgres=spec.postgres,
+        supported=SUPPORTED,
         runtime=spec.runtime,
         engine=spec.engine,
         durability=spec.durability,

@@ -33,10 +33,11 @@ raise_settings() {  # data directory
         raised="$raised $name=$minimum"
         raised_note="$raised_note; $name = $minimum as on the primary, haop.toml says $configured"
     done <<SETTINGS
-$({ "${bin}pg_controldata" -D "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf" "$1/postgresql.auto.conf"; } | awk '
+$({ "${bin}pg_controldata" -D "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf" "$1/postgresql.auto.conf"; } |
+    awk -v locks="$default_max_locks" '
     BEGIN {
         asked["max_connections"] = 100; asked["max_worker_processes"] = 8; asked["max_wal_senders"] = 10
-        asked["max_prepared_transactions"] = 0; asked["max_locks_per_transaction"] = 64
+        asked["max_prepared_transactions"] = 0; asked["max_locks_per_transaction"] = locks
     }
     /^max_[a-z_]* setting:/ { sub(/xact/, "transaction", $1); had[$1] = $3; next }
     { gsub(/[=\047]/, " "); if (tolower($1) in asked) asked[tolower($1)] = $2 }

@@ -136,11 +136,11 @@ def test_toml_syntax_error_names_file_and_line(refused: Refusals, shop: Path) ->
 @pytest.mark.parametrize(
     ("old", "new", "says"),
     [
-        ("^postgres = .*", "", ("cluster.postgres: missing", "one of 15, 16, 17, 18")),
+        ("^postgres = .*", "", ("cluster.postgres: missing", "one of 15, 16, 17, 18, 19")),
         ("^name = .*", "", ("cluster.name: missing",)),
         (r"^\[database\]\nname = .*\nowner.*", "", ("database: missing", "expected a table")),
-        ("^postgres = .*", 'postgres = "new"', ("cluster.postgres: expected 15, 16, 17 or 18, not 'new'",)),
-        ("^postgres = .*", "postgres = 14", ("cluster.postgres: expected 15, 16, 17 or 18, not 14",)),
+        ("^postgres = .*", 'postgres = "new"', ("cluster.postgres: expected 15, 16, 17, 18 or 19, not 'new'",)),
+        ("^postgres = .*", "postgres = 14", ("cluster.postgres: expected 15, 16, 17, 18 or 19, not 14",)),
         ("^durability = .*", 'durability = "often"', ("cluster.durability: expected async or sync, not 'often'",)),
         ("^runtime = .*", 'runtime = "moon"', ("cluster.runtime: expected", "not 'moon'")),
         ("^port = .*", 'port = "any"', ("nodes[0].port: expected a whole number from 1 to 65535, not 'any'",)),
@@ -432,7 +432,7 @@ def test_world_readable_env_file_is_refused(refused: Refusals, shop: Path) -> No
 def test_invalid_option_values_are_refused(refused: Refusals) -> None:
     refused("init", "new", "--nodes", "1", says=("--nodes", "2<=x<=9"))
     refused("init", "new", "--nodes", "10", says=("--nodes", "2<=x<=9"))
-    refused("init", "new", "--postgres", "14", says=("--postgres", "15<=x<=18"))
+    refused("init", "new", "--postgres", "14", says=("--postgres", "15<=x<=19"))
     refused("init", "new", "--runtime", "moon", says=("--runtime", "'moon'", "compose", "local"))
     refused("init", "new", "--engine", "magic", says=("--engine", "'magic'", "streaming"))
     refused("init", "new", "--durability", "maybe", says=("--durability", "async", "sync"))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster, warn_of_variables
+from haop.model.versions import POSTGRES_VERSIONS
 
 if TYPE_CHECKING:
     from haop.operations.init import InitResult
@@ -42,7 +43,12 @@ def init(
     directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="Folder to create; default: current.")] = Path(),
     name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
     nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
-    postgres: Annotated[int | None, typer.Option(min=15, max=18, help="Major version; default: newest.")] = None,
+    postgres: Annotated[
+        int | None,
+        typer.Option(
+            min=POSTGRES_VERSIONS[0], max=POSTGRES_VERSIONS[-1], help="Major version; default: newest released."
+        ),
+    ] = None,
     runtime: Annotated[
         Literal["compose", "local", "hosts"] | None,
         typer.Option(help="How nodes run; default: compose if Docker is available, else local processes."),

@@ -15,6 +15,7 @@ from haop.model.config.hosts import ETCD_VERSION, PACES, PROXY, SOCKET, VOTER, W
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
+from haop.model.versions import VERSIONS
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.system.files import shipped
@@ -30,7 +31,7 @@ _AGENT = ("__init__.py", "fault.py", "reporter.py", "rewind.py", "watcher.py")  
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
-    "max_connections": "100", "max_locks_per_transaction": "64", "max_prepared_transactions": "0",
+    "max_connections": "100", "max_prepared_transactions": "0",
     "max_replication_slots": "22", "max_wal_senders": "22", "max_worker_processes": "8",
     "track_commit_timestamp": "off", "wal_keep_size": "256MB", "wal_log_hints": "on",
 }  # fmt: skip
@@ -325,6 +326,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
     """Patroni's dynamic configuration, which is stored in etcd and is the same for all nodes."""
     pace, names = PACES[spec.hosts.pace], [node.name for node in spec.nodes]
     archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
+    shared = {**_SHARED, "max_locks_per_transaction": str(VERSIONS[spec.postgres].max_locks_per_transaction)}
     return {
         "ttl": pace.ttl,
         "loop_wait": pace.loop_wait,
@@ -343,7 +345,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
-            "parameters": {name: spec.parameters.get(name, value) for name, value in _SHARED.items()},
+            "parameters": {name: spec.parameters.get(name, value) for name, value in shared.items()},
         },
     }
 

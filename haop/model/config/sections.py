@@ -9,6 +9,7 @@ from typing import Any, Self
 
 from haop.model.config.table import SpecError, Table
 from haop.model.values import parse_duration, parse_size
+from haop.model.versions import nearest
 
 _DOCKER_SIZE = re.compile(r"\d+[kmg]b?")
 FOLDER = re.compile(r"[^~].*")
@@ -84,12 +85,12 @@ class ImageLayout:
 
 
 def layout(postgres: int, *, adopted: bool = False) -> ImageLayout:
-    """The layout of a major version; 18 moved the volume up (docker-library/postgres, pull request 1259).
+    """The layout of a major version.
 
     An adopted cluster keeps its data where the original service does not look for them: if that service is started
     again, two servers in one data directory would destroy it.
     """
-    if postgres >= 18:
+    if nearest(postgres).volume_above_data:
         return ImageLayout("/var/lib/postgresql", f"/var/lib/postgresql/{postgres}/{'haop' if adopted else 'docker'}")
     return ImageLayout("/var/lib/postgresql/data", f"/var/lib/postgresql/data/{'haop' if adopted else 'pgdata'}")
 

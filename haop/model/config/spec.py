@@ -26,8 +26,8 @@ from haop.model.config.sections import (
 )
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.table import SpecError, Table
+from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
 
-POSTGRES_VERSIONS = (15, 16, 17, 18)
 NODES_AT_LEAST, NODES_AT_MOST = 2, 9
 RUNTIMES = ("compose", "local", "hosts")
 ENVIRONMENTS = ("test", "production")

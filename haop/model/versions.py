@@ -1,0 +1,101 @@
+"""What differs between the major versions of PostgreSQL, in one table. Code asks for a property, not for a number.
+
+To add a version, add a row. `tests/postgres/test_versions.py` compares each row with a real server.
+"""
+
+from dataclasses import dataclass, replace
+
+from haop.errors import Refused
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Version:
+    """A major version. Templates have it as `version`."""
+
+    major: int
+    released: bool = True  # haop chooses no other by itself
+    # Binary formats.
+    control_version: int  # PG_CONTROL_VERSION of pg_control.h
+    min_recovery_offset: int  # of minRecoveryPoint in the control file
+    wal_magic: int  # XLOG_PAGE_MAGIC of xlog_internal.h
+    manifest_version: int  # of a base backup's manifest
+    # Defaults.
+    max_locks_per_transaction: int
+    # What the server, its programs and its image have.
+    require_auth: bool = False  # the option of libpq
+    builtin_locale: bool = False  # it sorts the same on every machine, with any C library
+    checkpointer_view: bool = False  # pg_stat_checkpointer; before, pg_stat_bgwriter counts checkpoints
+    failover_slots: bool = False  # standbys can synchronise logical slots
+    incremental_backups: bool = False
+    login_triggers: bool = False  # and the setting event_triggers, which turns them off
+    transaction_timeout: bool = False
+    combines_by_links: bool = False  # pg_combinebackup --link
+    reports_search_path: bool = False  # to the client, whenever it changes
+    volume_above_data: bool = False  # in the official image: docker-library/postgres, pull request 1259
+
+
+# Each row has what changed since the one before.
+_15 = Version(
+    major=15,
+    control_version=1300,
+    min_recovery_offset=136,
+    wal_magic=0xD110,
+    manifest_version=1,
+    max_locks_per_transaction=64,
+)
+_16 = replace(_15, major=16, wal_magic=0xD113, require_auth=True)
+_17 = replace(
+    _16,
+    major=17,
+    control_version=1700,
+    wal_magic=0xD116,
+    manifest_version=2,
+    builtin_locale=True,
+    checkpointer_view=True,
+    failover_slots=True,
+    incremental_backups=True,
+    login_triggers=True,
+    transaction_timeout=True,
+)
+_18 = replace(
+    _17,
+    major=18,
+    control_version=1800,
+    wal_magic=0xD118,
+    combines_by_links=True,
+    reports_search_path=True,
+    volume_above_data=True,
+)
+_19 = replace(
+    _18,
+    major=19,
+    released=False,
+    control_version=1905,
+    min_recovery_offset=144,
+    wal_magic=0xD122,
+    max_locks_per_transaction=128,
+)
+VERSIONS = {each.major: each for each in (_15, _16, _17, _18, _19)}
+
+POSTGRES_VERSIONS = tuple(VERSIONS)
+RELEASED_VERSIONS = tuple(major for major, each in VERSIONS.items() if each.released)
+SUPPORTED = f"{POSTGRES_VERSIONS[0]} to {POSTGRES_VERSIONS[-1]}"
+
+
+class UnknownFormat(Refused):
+    """A file has the format of a PostgreSQL that is not in the table."""
+
+    def __init__(self, what: str, found: str) -> None:
+        super().__init__(
+            f"{what} has a format that haop does not know ({found}); it knows those of PostgreSQL {SUPPORTED}",
+            hint="for a newer PostgreSQL, install a newer haop; data of a beta version need a dump and a restore",
+        )
+
+
+def nearest(major: int) -> Version:
+    """The row for a server that need not be haop's, such as one to adopt. Never take a binary format from it.
+
+    >>> [nearest(major).major for major in (12, 17)]
+    [15, 17]
+    """
+    return VERSIONS[min(max(major, POSTGRES_VERSIONS[0]), POSTGRES_VERSIONS[-1])]
